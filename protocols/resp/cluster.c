@@ -25,7 +25,6 @@ struct cluster_retry {
     struct session *s;
     struct io_timer timer;
     uint64_t since_us; /* 0: not waiting */
-    int64_t commit_end; /* the offset that cluster_await_commit waits for, or the sync round; 0: none */
     int64_t apply_end;  /* the offset that cluster_await_applied waits for; 0: none */
     uint64_t apply_charged_us; /* until when its earlier waits use up the connection's share */
 };
@@ -142,7 +141,6 @@ void cluster_retry_end(struct session *s)
     if (s->retry == NULL)
         return;
     s->retry->since_us = 0;
-    s->retry->commit_end = 0;
     s->retry->apply_end = 0;
 }
 
@@ -165,48 +163,6 @@ bool cluster_await_applied(struct exec *x, const struct partition *p, int64_t en
     r->apply_end = end;
     r->apply_charged_us = MAX_OF(r->apply_charged_us, now) + APPLY_RETRY_MS * 1000ull * APPLY_WAIT_SHARE;
     io_timer_start(x->w->worker, &r->timer, APPLY_RETRY_MS, 0);
-    return true;
-}
-
-/* One sync round covers all partitions. It has no time limit, like other replies that wait for the disk. */
-bool standalone_await_sync(struct exec *x)
-{
-    struct log_store *store = x->w->front->o.store;
-    struct session *s = x->s;
-    int64_t round = s->retry != NULL && s->retry->commit_end != 0 ? s->retry->commit_end
-                                                                  : (int64_t)log_store_request_round(store);
-
-    cluster_retry_end(s);
-    if (log_store_round_over(store, (uint64_t)round))
-        return false;
-    if (log_store_health(store) == 0 && cluster_retry_later(x))
-        s->retry->commit_end = round;
-    else
-        reply_error(&x->r, "MISCONF Earlier writes cannot be synced to disk.");
-    return true;
-}
-
-bool cluster_await_commit(struct exec *x, uint32_t partition)
-{
-    struct log *log = partition_main_log(partitions_get(x->w->front->o.partitions, partition));
-    struct session *s = x->s;
-    int64_t end;
-
-    if (!cluster_leads(x->w->front, partition)) {
-        cluster_refuse(x, CLUSTER_NO_SLOT, ERR_NOT_LEADER, true);
-        return true;
-    }
-    end = s->retry != NULL && s->retry->commit_end != 0 ? s->retry->commit_end : log_end(log);
-    if (log_request_synced(log, end)) {
-        cluster_retry_end(s);
-        return false;
-    }
-    if (cluster_retry_later(x)) {
-        s->retry->commit_end = end;
-    } else {
-        cluster_retry_end(s);
-        reply_error(&x->r, "NOREPLICAS Earlier writes have not reached enough replicas.");
-    }
     return true;
 }
 

@@ -60,10 +60,6 @@ bool cluster_retry_later(struct exec *x);
 bool cluster_delay(struct exec *x, uint32_t ms);
 /* Parks a read until a replica has applied up to `end`, for a few milliseconds at most. False: run it now. */
 bool cluster_await_applied(struct exec *x, const struct partition *p, int64_t end);
-/* Waits until the writes that preceded the command in a partition led here are synced. True: the command
- * is parked or an error was written. */
-bool cluster_await_commit(struct exec *x, uint32_t partition);
-bool standalone_await_sync(struct exec *x); /* the same for all partitions of a standalone node */
 /* The session waits for an opening partition no more (it got through, or goes away). */
 void cluster_retry_end(struct session *s);
 void cluster_retry_free(struct session *s);

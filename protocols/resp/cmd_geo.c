@@ -380,8 +380,7 @@ static void store(struct search *s, struct slice key, const char *event)
     int err;
 
     kv_elements_len(exec_kv(s->x, key), key, KV_ZSET, &len);
-    if (!exec_has_level(s->x, EFFECT_KV_ZSET_ADD) ||
-        !exec_claim_elements(s->x, key, s->n, len, EXEC_COPIES_STORED))
+    if (!exec_claim_elements(s->x, key, s->n, len, EXEC_COPIES_STORED))
         return;
     result = kv_scores_new(true);
     for (uint64_t i = 0; i < s->n; i++)

@@ -155,8 +155,7 @@ static void expire(struct exec *x, enum expiry_unit unit)
     size_t mark = x->r.out->len;
     int64_t at;
 
-    if (!is_hash(x) || !parse_at(x, 2, unit, &at) || !parse_expire(x, &f, &when) ||
-        !exec_has_level(x, EFFECT_KV_HASH_TIMES))
+    if (!is_hash(x) || !parse_at(x, 2, unit, &at) || !parse_expire(x, &f, &when))
         return;
     reply_array(&x->r, f.n);
     expire_fields(x, mark, &f, at, when, true);
@@ -285,7 +284,7 @@ static bool parse_change(struct exec *x, const char *keep, const char *only_one,
     }
     if (ret->fields.n == 0)
         return refuse(x, "ERR missing FIELDS argument");
-    return ret->at_ms == KV_EXPIRE_NONE || exec_has_level(x, EFFECT_KV_HASH_TIMES);
+    return true;
 }
 
 void cmd_hgetex(struct exec *x)

@@ -172,8 +172,7 @@ int resp_front_receive(struct resp_front *f, struct slice message)
 
     if (r.bad || (kind != PUBSUB_CHANNEL && kind != PUBSUB_SHARD))
         return ERR_MALFORMED;
-    if (!slice_eq(channel, SLICE_LIT(EVENTS_CHANNEL))) /* a node of an older version lets clients publish there */
-        pubsub_publish(f, (enum pubsub_kind)kind, channel, reader_slice(&r, reader_left(&r)));
+    pubsub_publish(f, (enum pubsub_kind)kind, channel, reader_slice(&r, reader_left(&r)));
     return 0;
 }
 

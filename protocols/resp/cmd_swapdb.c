@@ -8,11 +8,6 @@
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/swapdb.h"
 
-bool swapdb_is_logged(const struct resp_front *f)
-{
-    return f->o.store == NULL || log_store_level(f->o.store) >= effect_kind_since(EFFECT_KV_SWAP);
-}
-
 static void log_swap(struct exec *x, uint32_t a, uint32_t b)
 {
     struct resp_front *f = x->w->front;
@@ -35,17 +30,13 @@ static void log_swap(struct exec *x, uint32_t a, uint32_t b)
 /* Captures are checked under the locks, so that none can take its snapshot before the swap. */
 static void swap(struct exec *x, uint32_t a, uint32_t b)
 {
-    bool logged = swapdb_is_logged(x->w->front);
-
-    if (logged && !x->in_exec && !exec_enter_all(x))
+    if (!x->in_exec && !exec_enter_all(x))
         return;
     if (cdc_covers_db(x->w->front, a) || cdc_covers_db(x->w->front, b))
         reply_error(
             &x->r, "ERR SWAPDB is not allowed while keys of one of the two are captured (gomsgctl cdc list)");
-    else if (logged)
-        log_swap(x, a, b);
     else
-        databases_propose_swap(x, a, b);
+        log_swap(x, a, b);
 }
 
 void cmd_swapdb(struct exec *x)

@@ -156,8 +156,7 @@ static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
         uint64_t len;
 
         kv_elements_len(exec_kv(x, key), key, KV_ZSET, &len);
-        if (!exec_has_level(x, EFFECT_KV_ZSET_ADD) ||
-            !exec_claim_elements(x, key, count, len, EXEC_COPIES_STORED))
+        if (!exec_claim_elements(x, key, count, len, EXEC_COPIES_STORED))
             return;
         result = kv_scores_new(true);
         kv_zset_walk(exec_kv(x, key), key, first, count, q.reverse, put, result);

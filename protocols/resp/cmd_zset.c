@@ -37,8 +37,6 @@ void exec_add_scored(struct exec *x, const struct kv_scored *items, uint32_t n, 
     struct kv_zadd done;
     int err;
 
-    if (!exec_has_level(x, EFFECT_KV_ZSET_ADD))
-        return;
     err = kv_zset_add(kv, x->argv[1], items, n, flags & (EXEC_ADD_CHANGED - 1), &done);
     if (done.added + done.changed != 0)
         notify(x->w->front, kv, NOTIFY_ZSET, flags & KV_ZADD_INCR ? "zincr" : "zadd", x->argv[1]);

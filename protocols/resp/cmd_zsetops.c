@@ -236,8 +236,7 @@ static void run(struct exec *x, enum operation op, enum shape shape)
     struct combination c = {.op = op};
     uint32_t at = shape == STORE ? 2 : 1;
 
-    if (parse_keys(x, at, &c) && parse_options(x, at + 1 + c.count, shape, &c) &&
-        (shape != STORE || exec_has_level(x, EFFECT_KV_ZSET_ADD))) {
+    if (parse_keys(x, at, &c) && parse_options(x, at + 1 + c.count, shape, &c)) {
         c.result = shape == COUNT ? NULL : kv_scores_new(shape == STORE);
         if (combine(x, &c, shape == COUNT ? 0 : shape == STORE ? EXEC_COPIES_STORED : 1)) {
             if (shape == REPLY)

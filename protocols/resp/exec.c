@@ -572,16 +572,6 @@ uint64_t exec_call(struct exec *x, uint64_t began)
 
 /* ---- what many handlers need; arguments.c and size_limits.c have more ---- */
 
-bool exec_has_level(struct exec *x, enum effect_kind kind)
-{
-    const struct log_store *store = x->w->front->o.store;
-
-    if (store == NULL || log_store_level(store) >= effect_kind_since(kind))
-        return true;
-    reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
-    return false;
-}
-
 struct slice *exec_gathered(const struct buf *b, uint64_t *ret_n)
 {
     struct reader rd = reader_of(buf_slice(b));

@@ -117,8 +117,6 @@ bool exec_card_options(struct exec *x, struct command_keys *ret_keys, int64_t *r
 bool exec_count_option(struct exec *x, uint32_t i, const char *word, uint64_t *ret);
 /* FIELDS, their number and so many fields from argv[2] to the last; false: an error was written. */
 bool exec_fields(struct exec *x);
-/* Every node of the cluster reads this kind of effect (rule 10); false: an error was written. */
-bool exec_has_level(struct exec *x, enum effect_kind kind);
 /* A command that only reads may write something small beside a key that it can do without. */
 bool exec_may_note(struct exec *x, struct slice key);
 /* Adds to the sorted set argv[1] and answers, as ZADD with KV_ZADD_… and, for CH, EXEC_ADD_CHANGED. */

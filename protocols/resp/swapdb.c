@@ -1,8 +1,6 @@
 #include "protocols/resp/swapdb.h"
 
-#include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/commands.h"
 #include "config/config.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/blocked.h"
@@ -34,15 +32,6 @@ void databases_order(const struct topology *v, uint8_t ret[KV_DATABASES])
     }
     for (uint32_t i = 0; i < KV_DATABASES; i++)
         ret[i] = valid && i < order.len ? order.data[i] : (uint8_t)i;
-}
-
-/* Builds below DATABASES_LEVEL read only the short form. */
-static struct slice stored_order(const uint8_t order[KV_DATABASES])
-{
-    for (uint32_t i = KV_DATABASES_BASE; i < KV_DATABASES; i++)
-        if (order[i] != i)
-            return slice_of(order, KV_DATABASES);
-    return slice_of(order, KV_DATABASES_BASE);
 }
 
 static void read_order(const struct resp_front *f, uint8_t ret[KV_DATABASES])
@@ -77,8 +66,7 @@ uint32_t databases_configured(const struct resp_front *f)
 {
     if (f->o.config == NULL)
         return KV_DATABASES_BASE;
-    return MIN_OF((uint32_t)CONFIG_GET(f->o.config, resp_databases),
-                  partitions_databases_max(f->o.partitions));
+    return (uint32_t)CONFIG_GET(f->o.config, resp_databases);
 }
 
 bool databases_disabled(const struct resp_front *f)
@@ -104,16 +92,14 @@ uint32_t database_index(const struct resp_front *f, uint32_t db)
     return i;
 }
 
-/* ---- changing the mapping ---- */
+/* ---- adopting a stored mapping ---- */
 
 enum step { HOLD, EXCHANGE };
 
 struct swap {
-    struct topology_proposal p; /* without a command: the topology has the order already */
-    struct mail mail;           /* posted to each worker in turn, then to `home` */
+    struct mail mail; /* posted to each worker in turn, then to worker 0 */
     struct resp_front *f;
-    unsigned home, at;
-    uint64_t conn_id; /* the requesting client; 0: none */
+    unsigned at;
     enum step step;
     uint8_t to[KV_DATABASES];          /* the new order */
     uint8_t next_owners[KV_DATABASES]; /* per database: the one that takes over its index */
@@ -121,7 +107,7 @@ struct swap {
 
 static void post_next(struct swap *s)
 {
-    worker_post(s->f->workers[s->at < s->f->workers_count ? s->at : s->home].worker, &s->mail);
+    worker_post(s->f->workers[s->at < s->f->workers_count ? s->at : 0].worker, &s->mail);
 }
 
 static void start_step(struct swap *s, enum step step)
@@ -147,27 +133,13 @@ static void exchange(struct conn *c, void *arg)
 
 static void finish(struct swap *s)
 {
-    struct session *client = s->conn_id == 0 ? NULL : session_find(&s->f->workers[s->home], s->conn_id);
     struct resp_front *f = s->f;
 
-    if (client != NULL) {
-        struct reply r = session_answer(client);
-
-        if (s->p.err == 0)
-            reply_ok(&r);
-        else
-            reply_errorf(&r, "ERR %s", topology_answer_text(s->p.err));
-        session_unblock(client);
-    }
-    buf_fini(&s->p.command);
     mem_free(s);
-    if (client != NULL && transaction_take_hold(client))
-        return;
     pause_release(f);
     databases_sync(f); /* changes that arrived during the pause */
 }
 
-/* Runs whatever the result was: a proposal that timed out may have been applied, or be applied later. */
 static void adopt(struct swap *s)
 {
     if (!read_changed(s->f, s->to)) {
@@ -179,11 +151,6 @@ static void adopt(struct swap *s)
     feed_swapped(s->f, s->to); /* first: a replica must not get a file written with the new mapping */
     set_order(s->f, s->to);
     start_step(s, EXCHANGE);
-}
-
-static void proposed(struct topology_proposal *p)
-{
-    adopt(CONTAINER_OF(p, struct swap, p));
 }
 
 static void deliver(struct worker *worker, struct mail *m)
@@ -202,8 +169,6 @@ static void deliver(struct worker *worker, struct mail *m)
     } else if (s->step == EXCHANGE) {
         tracking_flushed(s->f);
         finish(s);
-    } else if (s->p.command.len != 0) {
-        topology_propose(s->f->o.topology, &s->p);
     } else {
         adopt(s);
     }
@@ -221,43 +186,4 @@ void databases_sync(struct resp_front *f)
     s->f = f;
     s->mail.deliver = deliver;
     start_step(s, HOLD);
-}
-
-/* ---- SWAPDB below the level of KV_SWAP ---- */
-
-static void start(struct exec *x, uint32_t a, uint32_t b)
-{
-    struct resp_front *f = x->w->front;
-    struct swap *s = mem_zalloc(sizeof(*s));
-    uint8_t order[KV_DATABASES];
-
-    s->f = f;
-    s->home = worker_index(x->w->worker);
-    s->conn_id = x->s->c->id;
-    s->mail.deliver = deliver;
-    s->p.worker = x->w->worker;
-    s->p.done = proposed;
-    for (uint32_t i = 0; i < KV_DATABASES; i++)
-        order[i] = (uint8_t)database_of(f, i == a ? b : i == b ? a : i);
-    topo_cmd_config_put(&s->p.command, SLICE_LIT(ORDER_SETTING), stored_order(order));
-    session_block(x->s);
-    x->outcome = EXEC_BLOCKED;
-    start_step(s, HOLD);
-}
-
-void databases_propose_swap(struct exec *x, uint32_t a, uint32_t b)
-{
-    if (x->in_exec) {
-        reply_error(&x->r, "ERR 'swapdb' in a script needs a newer version on all nodes of the cluster");
-    } else if (x->w->front->o.topology == NULL) {
-        reply_error(&x->r, "ERR this server cannot keep the order of databases");
-    } else if (cluster_on(x->w->front) ? cluster_await_commit(x, PRIMARY_PARTITION)
-                                       : standalone_await_sync(x)) {
-        return; /* the swap survives any failure, so the writes before it must survive too */
-    } else if (transaction_lend_hold(x->s) || pause_hold(x->w->front)) {
-        start(x, a, b);
-    } else { /* another pause is in progress */
-        pause_wait(x->s);
-        x->outcome = EXEC_PARKED;
-    }
 }

@@ -60,7 +60,6 @@ struct transaction {
     struct buf reply; /* owned */
     uint32_t at;      /* the command to go on with */
     bool asked;       /* the watches were asked */
-    bool holds;       /* all other commands */
     bool gave_up;     /* the cluster did not answer in time */
 };
 
@@ -171,10 +170,10 @@ static void free_queue(struct resp_worker *w, struct transaction *tx)
     }
 }
 
-/* Whether the command needs a piece of its own. The feature level only rises, so this never becomes true later. */
-static bool waits(const struct exec *x, const struct command *c)
+/* Whether the command needs a piece of its own. */
+static bool waits(const struct command *c)
 {
-    return (c->flags & CMD_WALKS) || (c->id == COMMAND_SWAPDB && !swapdb_is_logged(x->w->front));
+    return c->flags & CMD_WALKS;
 }
 
 static struct transaction *transaction_of(struct session *s)
@@ -236,27 +235,8 @@ static void end_pieces(struct session *s)
     conn_let_go(s->c);
     buf_fini(&s->tx->reply);
     s->tx->reply = (struct buf){0};
-    if (!transaction_lend_hold(s))
-        return;
     pause_release(f);
     databases_sync(f); /* what came while all was held */
-}
-
-bool transaction_lend_hold(struct session *s)
-{
-    bool held = s->tx != NULL && s->tx->holds;
-
-    if (held)
-        s->tx->holds = false;
-    return held;
-}
-
-bool transaction_take_hold(struct session *s)
-{
-    if (!transaction_in_pieces(s))
-        return false;
-    s->tx->holds = true;
-    return true;
 }
 
 void transaction_give_up(struct session *s)
@@ -417,7 +397,7 @@ void transaction_queue(struct exec *x)
     if (x->cmd->id == COMMAND_SELECT)
         tx->last_select = tx->count;
     tx->configures |= x->cmd->id == COMMAND_CONFIG_SET;
-    tx->flags |= script_command_flags(x->w, x->cmd, x->argv) | (waits(x, x->cmd) ? CMD_WALKS : 0);
+    tx->flags |= script_command_flags(x->w, x->cmd, x->argv) | (x->cmd->flags & CMD_WALKS);
     *q = (struct queued){.cmd = x->cmd, .argc = x->argc};
     if (bytes >= OFFLOAD_BYTES)
         q->input = conn_take_input(x->s->c);
@@ -610,7 +590,7 @@ static bool refuse_whole(struct exec *x, struct transaction *tx, uint32_t n)
 /* With its partitions held, of the commands from `from` on: a capture cannot take what one would change. They are left then. */
 static bool refuse_captured(struct exec *x, const struct transaction *tx, uint32_t from)
 {
-    for (const struct queued *q = tx->queue + from; q < tx->queue + tx->count && !waits(x, q->cmd); q++) {
+    for (const struct queued *q = tx->queue + from; q < tx->queue + tx->count && !waits(q->cmd); q++) {
         if ((q->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && cdc_reject(x, q->cmd, q->argv, q->argc)) {
             (void)exec_leave(x);
             return true;
@@ -735,7 +715,6 @@ static bool begin_pieces(struct exec *x, struct transaction *tx)
     }
     tx->at = 0;
     tx->asked = false;
-    tx->holds = true;
     tx->gave_up = false;
     partitions_set_paused(x->w->front->o.partitions, PAUSED_LONG_TRANSACTION, true);
     x->s->exec_reply = &tx->reply;
@@ -790,7 +769,7 @@ static bool run_piece(struct exec *x, struct exec *inner, struct transaction *tx
             transaction_drop(x->s);
             return false;
         }
-        for (; tx->at < tx->count && !waits(x, tx->queue[tx->at].cmd); tx->at++)
+        for (; tx->at < tx->count && !waits(tx->queue[tx->at].cmd); tx->at++)
             buf_put_slice(&tx->reply, buf_slice(&text));
         buf_fini(&text);
         return true;
@@ -804,7 +783,7 @@ static bool run_piece(struct exec *x, struct exec *inner, struct transaction *tx
     tx->asked = true;
     inner->in_exec = true;
     ticks = clock_ticks();
-    for (; tx->at < tx->count && !waits(x, tx->queue[tx->at].cmd); tx->at++) {
+    for (; tx->at < tx->count && !waits(tx->queue[tx->at].cmd); tx->at++) {
         run_queued(inner, &tx->queue[tx->at], &ticks);
         CHECK(inner->outcome == EXEC_DONE);
     }
@@ -847,7 +826,7 @@ static void run_pieces(struct exec *x, struct transaction *tx)
     uint64_t ticks;
 
     while (!tx->asked || tx->at < tx->count) {
-        if (!tx->asked || !waits(x, tx->queue[tx->at].cmd)) {
+        if (!tx->asked || !waits(tx->queue[tx->at].cmd)) {
             if (!run_piece(x, &inner, tx))
                 return;
             continue;
@@ -855,8 +834,6 @@ static void run_pieces(struct exec *x, struct transaction *tx)
         ticks = clock_ticks();
         s->last_command = tx->queue[tx->at].cmd;
         run_queued(&inner, &tx->queue[tx->at], &ticks);
-        if (exec_leave(&inner) != 0) /* of a SWAPDB, if the feature level has just risen */
-            conn_abort(s->c, ERR_NOT_LEADER);
         if (inner.outcome != EXEC_PARKED)
             tx->at++;
         if (inner.outcome != EXEC_DONE) {

@@ -27,10 +27,6 @@ static inline bool transaction_in_pieces(const struct session *s)
 void transaction_keep_time(struct exec *x);
 /* Where the EXEC that runs keeps what TIME has said, 0 until then; NULL: nowhere. */
 int64_t *transaction_time_us(struct session *s);
-/* An EXEC in pieces holds all other commands back (pause_hold). SWAPDB within it takes that over, and gives it back if the EXEC is
- * still there; false: there is none. */
-bool transaction_lend_hold(struct session *s);
-bool transaction_take_hold(struct session *s);
 /* The cluster did not answer one of its commands in time: the others do not wait for it again. */
 void transaction_give_up(struct session *s);
 bool transaction_gave_up(const struct session *s);

@@ -473,14 +473,6 @@ static void write_selector(const struct acl_selector *s, struct buf *out)
     acl_write_commands(s, out);
 }
 
-bool acl_rules_limit_databases(const struct acl_rules *r)
-{
-    for (uint32_t i = 0; i < r->count; i++)
-        if (r->selectors[i].databases.limited)
-            return true;
-    return false;
-}
-
 void acl_rules_write(const struct acl_rules *r, struct buf *out)
 {
     buf_put_str(out, r->on ? "on " : "off ");

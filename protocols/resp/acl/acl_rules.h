@@ -48,8 +48,6 @@ const char *acl_rules_change(struct acl_rules *r, struct slice rule);
 /* Initializes r from the output of acl_rules_write. Skips commands that this build does not know. */
 void acl_rules_read(struct acl_rules *r, struct slice text);
 void acl_rules_write(const struct acl_rules *r, struct buf *out);
-/* Builds before EFFECTIVE_SETTINGS_LEVEL would skip such a limit. */
-bool acl_rules_limit_databases(const struct acl_rules *r);
 /* Parts of that, as ACL GETUSER shows them. */
 void acl_write_commands(const struct acl_selector *s, struct buf *out);
 void acl_write_keys(const struct acl_selector *s, struct buf *out);

@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/acl/principal.h"
@@ -13,7 +12,6 @@
 #include "cluster/topology/acl/user_scope.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/swapdb.h"
-#include "protocols/resp/modules/modules.h"
 #include "protocols/resp/topology_propose.h"
 #include "protocols/resp/handlers.h"
 
@@ -201,13 +199,6 @@ static bool limit_to_redis(struct exec *x, struct slice name, struct acl_rules *
     return true;
 }
 
-static uint32_t level_needed(const struct acl_rules *r)
-{
-    if (r->redis_only)
-        return REDIS_ONLY_LEVEL;
-    return acl_rules_limit_databases(r) ? EFFECTIVE_SETTINGS_LEVEL : REDIS_ACL_LEVEL;
-}
-
 /* Proposes r and replies OK once all nodes enforce it. `edits` are the SETUSER rules that produced r. */
 static void propose_rules(struct exec *x, struct slice name, const struct topo_user *u, struct acl_rules *r,
                           const struct slice *edits, uint32_t count)
@@ -218,18 +209,13 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
 
     if (!limit_to_redis(x, name, r, edits, count))
         return;
-    if (view_of(x) != NULL && view_of(x)->level < level_needed(r)) {
-        reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
+    if (view_of(x) != NULL && view_of(x)->total_partitions == 0) { /* this node does not know the users yet */
+        reply_errorf(&x->r, "ERR %s", topology_answer_text(ERR_NO_LEADER));
         return;
     }
     acl_rules_write(r, &text);
     if (text.len > ACL_TEXT_MAX) {
         reply_error(&x->r, "ERR the rules of this user are longer than 256 KiB");
-    } else if (view_of(x) != NULL && view_of(x)->level < modules_level_of_acl_rules(buf_slice(&text))) {
-        /* An older node would drop these rules when it changes the user. */
-        reply_error(
-            &x->r,
-            "ERR rules for search, JSON and Bloom filters need a newer version on all nodes of the cluster");
     } else {
         c = change_new(x);
         c->verifiers = verifiers_of(x, name, r, edits, count);

@@ -51,7 +51,7 @@ static void notify_change(struct exec *x)
 
 static bool store(struct exec *x, const struct kv_bloom *b)
 {
-    if (!exec_has_level(x, EFFECT_KV_BLOOM_LAYER) || !exec_claim_length(x, 0, b->bytes))
+    if (!exec_claim_length(x, 0, b->bytes))
         return false;
     if (kv_bloom_log_bytes(b, x->argv[1]) > exec_room(x, x->argv[1])) {
         exec_reply_large(x, ERR_TOO_LARGE);

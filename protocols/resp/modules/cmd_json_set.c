@@ -43,7 +43,7 @@ static bool plan_root(struct json_request *q)
     q->change =
         (struct json_change){true, q->argument, .growth = (int64_t)doc_bytes(&q->argument) - old_bytes};
     q->argument = (struct doc_value){0};
-    return exec_has_level(q->x, EFFECT_KV_JSON_SET);
+    return true;
 }
 
 /* For the path at argv[at] and the value after it. Plans nothing if the condition fails or the parent is missing. */

@@ -1,5 +1,4 @@
 /* Reports the built-in modules under the names and versions that they have in Redis 8.0. */
-#include "base/features.h"
 #include "protocols/resp/command.h"
 #include "protocols/resp/modules/modules.h"
 
@@ -7,12 +6,11 @@ enum { MODULE_VERSION = 80000 };
 
 static const struct {
     const char *name;
-    uint32_t category, level;
-    const char *category_rule, *command_rule; /* glob patterns */
+    uint32_t category;
 } modules[] = {
-    {"ReJSON", ACL_JSON, JSON_BLOOM_LEVEL, "* [-+]@json*", "* [-+]json.*"},
-    {"bf", ACL_BLOOM, JSON_BLOOM_LEVEL, "* [-+]@bloom*", "* [-+]bf.*"},
-    {"search", ACL_SEARCH, SEARCH_LEVEL, "* [-+]@search*", "* [-+]ft.*"},
+    {"ReJSON", ACL_JSON},
+    {"bf", ACL_BLOOM},
+    {"search", ACL_SEARCH},
 };
 
 void modules_reply_list(struct reply *r)
@@ -44,15 +42,4 @@ uint32_t module_acl_category(struct slice name)
         if (slice_ieq(name, modules[i].name))
             return modules[i].category;
     return 0;
-}
-
-uint32_t modules_level_of_acl_rules(struct slice rules)
-{
-    uint32_t level = 0;
-
-    for (size_t i = 0; i < ARRAY_LEN(modules); i++)
-        if (slice_glob(slice_str(modules[i].category_rule), rules, true) ||
-            slice_glob(slice_str(modules[i].command_rule), rules, true))
-            level = MAX_OF(level, modules[i].level);
-    return level;
 }

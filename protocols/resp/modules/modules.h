@@ -12,8 +12,6 @@
 void modules_reply_list(struct reply *r); /* for MODULE LIST and HELLO */
 void modules_put_info(struct buf *out);
 uint32_t module_acl_category(struct slice name); /* 0: no such module */
-/* The feature level of their categories and commands in the text of acl_rules_write; 0: it names none. */
-uint32_t modules_level_of_acl_rules(struct slice rules);
 
 /* ---- rdb_values.c; any thread ---- */
 

@@ -74,8 +74,7 @@ static struct registration *registration_new(struct resp_worker *w)
     v = topology_view(f->o.topology);
     be32_put(node, topology_node_id(f->o.topology));
     be32_put(classes, __atomic_load_n(&f->notify, __ATOMIC_RELAXED));
-    if (v->level < effect_kind_since(EFFECT_KEY_EVENT) ||
-        number_in(topo_pairs_get(topo_config(v, SETTING), slice_of(node, sizeof(node)))) == be32_get(classes))
+    if (number_in(topo_pairs_get(topo_config(v, SETTING), slice_of(node, sizeof(node)))) == be32_get(classes))
         return NULL;
     r = mem_alloc(sizeof(*r));
     *r = (struct registration){

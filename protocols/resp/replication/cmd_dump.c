@@ -331,16 +331,6 @@ static int store_value(struct kv_ctx *kv, struct slice key, struct decoded *g, i
     return err;
 }
 
-/* Checks that the cluster's feature level supports the value. Returns false after writing an error. */
-static bool has_level(struct exec *x, enum rdb_kind kind, uint8_t type)
-{
-    return rdb_has_field_times(type) ? exec_has_level(x, EFFECT_KV_HASH_TIMES)
-           : kind == RDB_ZSET        ? exec_has_level(x, EFFECT_KV_ZSET_ADD)
-           : kind == RDB_STREAM      ? exec_has_level(x, EFFECT_KV_STREAM_ADD)
-           : kind == RDB_MODULE      ? exec_has_level(x, EFFECT_KV_JSON_SET)
-                                     : true;
-}
-
 static int read_value(struct exec *x, struct reader *r, uint8_t type, struct decoded *g)
 {
     struct slice key = x->argv[1];
@@ -376,7 +366,7 @@ static bool read_payload(struct exec *x, struct decoded *g)
     err = rdb_value_skip(&ahead, type, &bytes);
     if (err == 0)
         err = rdb_kind_of(type, &g->kind);
-    if (err == 0 && (!exec_claim(x, 2 * bytes) || !has_level(x, g->kind, type)))
+    if (err == 0 && !exec_claim(x, 2 * bytes))
         return false;
     if (err == 0)
         err = bytes > exec_room(x, x->argv[1]) ? ERR_TOO_LARGE : read_value(x, &r, type, g);

@@ -110,7 +110,7 @@ static void sweep(struct functions *fs, const struct topology *v)
     }
 }
 
-/* Below level 14, two stored libraries can have the same function during FUNCTION RESTORE. */
+/* Two unindexed libraries can have the same function, if their FUNCTION RESTORE was interrupted. */
 static bool has_clash(struct functions *fs, const struct topology *v, const struct library *l)
 {
     LIST_FOREACH (n, &l->functions) {

@@ -2,8 +2,6 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "cluster/topology/commands.h"
-#include "cluster/topology/compare_and_set.h"
 #include "protocols/resp/scripting/functions.h"
 
 enum {
@@ -35,7 +33,6 @@ struct library_change {
 
 struct edit_batch {
     const struct topology *v;
-    bool indexed; /* the cluster's level has LIBRARIES_CHANGE */
     struct buf edits;
     size_t names;
 };
@@ -148,7 +145,7 @@ static bool add_edit(struct edit_batch *b, enum library_edit edit, const struct 
     struct topo_library former;
     struct topo_function f;
 
-    if (b->edits.len != 0 && (!b->indexed || b->edits.len + bytes > LIBRARY_MAX))
+    if (b->edits.len != 0 && b->edits.len + bytes > LIBRARY_MAX)
         return false;
     topo_library_edit_put(&b->edits, edit, l);
     if (topo_library_find(b->v, l->name, &former))
@@ -187,7 +184,7 @@ static bool add_stores(struct library_change *c, struct edit_batch *b, struct bu
             return false;
         if (l->code.len + l->encoded.len <= LIBRARY_MAX && l->count <= INDEXED_FUNCTIONS_MAX)
             stored.functions = buf_slice(&l->encoded);
-        if ((b->indexed && !delete_other_owners(c, b, l)) ||
+        if (!delete_other_owners(c, b, l) ||
             !add_edit(b, c->policy == LIBRARIES_APPEND ? LIBRARY_ADD : LIBRARY_REPLACE, &stored)) {
             if (before != 0) /* the deletions move to the next batch with the library */
                 b->edits.len = before;
@@ -215,26 +212,6 @@ static bool add_flush(struct library_change *c, struct edit_batch *b)
     return false;
 }
 
-static void encode_batch(const struct edit_batch *b, struct buf *out)
-{
-    struct reader edits = reader_of(buf_slice(&b->edits));
-    enum library_edit edit;
-    struct topo_library l;
-    struct library_key key;
-
-    if (b->indexed) {
-        topo_cmd_libraries_change(out, b->v, buf_slice(&b->edits));
-        return;
-    }
-    CHECK(topo_library_edit_next(&edits, &edit, &l) && reader_left(&edits) == 0);
-    if (edit == LIBRARY_DELETE) {
-        topo_cmd_config_delete(out, library_key(&key, UNINDEXED_LIBRARY_SETTING, l.name));
-        return;
-    }
-    topo_cmd_guard(out, b->v, TOPO_OF_SETTINGS, SLICE_LIT(UNINDEXED_LIBRARY_SETTING));
-    topo_cmd_config_put(out, library_key(&key, UNINDEXED_LIBRARY_SETTING, l.name), l.source);
-}
-
 static enum change_step fill_batch(struct library_change *c, struct edit_batch *b, struct buf *why)
 {
     c->proposed = c->applied;
@@ -256,7 +233,7 @@ static enum change_step next_command(struct change_source *source, struct buf *o
 {
     struct library_change *c = CONTAINER_OF(source, struct library_change, source);
     const struct topology *v = functions_view(c->w);
-    struct edit_batch b = {.v = v, .indexed = v->level >= topo_command_since(TOPO_CMD_LIBRARIES_CHANGE)};
+    struct edit_batch b = {.v = v};
     enum change_step step;
 
     if (c->applied.done)
@@ -268,7 +245,7 @@ static enum change_step next_command(struct change_source *source, struct buf *o
     }
     step = fill_batch(c, &b, why);
     if (step == CHANGE_PROPOSE)
-        encode_batch(&b, out);
+        topo_cmd_libraries_change(out, v, buf_slice(&b.edits));
     buf_fini(&b.edits);
     return step;
 }

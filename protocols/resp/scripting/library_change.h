@@ -5,7 +5,7 @@
  *   3. For a flush, delete the other libraries in batches. This is last, so that a crash leaves old or new
  *      libraries, never none.
  *
- * Each step does bounded work. Below level 14, a batch is one library, guarded by the digest of all. */
+ * Each step does bounded work. */
 #ifndef GM_RESP_SCRIPTING_LIBRARY_CHANGE_H
 #define GM_RESP_SCRIPTING_LIBRARY_CHANGE_H
 

@@ -1,6 +1,5 @@
 /* Finds an index and checks the user's access. A count or an error message also reveals data, so a user needs
  * access to all keys with the index's prefixes, not only to those in a result. */
-#include "base/features.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/search/private.h"
 
@@ -18,10 +17,10 @@ const struct topology *ft_view(struct exec *x)
 
     if (o->search == NULL)
         reply_error(&x->r, "ERR this server has no search indexes");
-    else if (topology_view(o->topology)->level >= SEARCH_LEVEL)
+    else if (topology_view(o->topology)->total_partitions == 0) /* no topology has arrived yet */
+        reply_error(&x->r, FT_VIEW_OUTDATED);
+    else
         return topology_view(o->topology);
-    else if (ft_view_is_current(x))
-        reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
     return NULL;
 }
 

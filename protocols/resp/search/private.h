@@ -12,7 +12,7 @@
 
 /* ---- lookup.c. Those that fail have written an error. ---- */
 
-const struct topology *ft_view(struct exec *x); /* NULL: the cluster cannot search */
+const struct topology *ft_view(struct exec *x); /* NULL: this node cannot search */
 /* Whether the node may report an index as missing. Without a lease, as after a restart, its topology may be old. */
 bool ft_view_is_current(struct exec *x);
 /* Whether the user may perform MAY_… operations on all keys that the index can have. Writes no error. */

@@ -162,8 +162,6 @@ void cmd_xadd(struct exec *x)
         reply_error(&x->r, "ERR The ID specified in XADD must be greater than 0-0");
         return;
     }
-    if (!exec_has_level(x, EFFECT_KV_STREAM_ADD))
-        return;
     if (o.add.trim.approx && !o.limited)
         o.add.trim.limit = default_limit(x);
     if (topic_key_used(x)) {

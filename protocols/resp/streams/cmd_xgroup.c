@@ -73,8 +73,6 @@ void cmd_xgroup_create(struct exec *x)
         id = info.last_id;
     else if (!stream_arg_id(x, 4, &id))
         return;
-    if (!exec_has_level(x, EFFECT_KV_STREAM_GROUP))
-        return;
     err = kv_group_create(kv, x->argv[2], x->argv[3], id, capped_entries_read(&o, &info));
     if (err == ERR_EXISTS) {
         reply_error(&x->r, "BUSYGROUP Consumer Group name already exists");

@@ -6,13 +6,11 @@
  * it shares a credential with the source's, which shows that both are the same identity. The reply's "state" is
  * one of the words below; `check` gives the same reply without a change. */
 #include "base/err.h"
-#include "base/features.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/state.h"
 #include "protocols/resp/acl/acl_rules.h"
-#include "protocols/resp/modules/modules.h"
 #include "sasl/base64.h"
 #include "sasl/scram.h"
 #include "server/admin/admin.h"
@@ -152,18 +150,6 @@ static const char *read_rules(struct import *x, struct slice text, struct acl_ru
     return in_selector ? "a selector is not closed" : error;
 }
 
-static const char *level_refusal(const struct import *x, const struct acl_rules *r, struct slice text)
-{
-    uint32_t level = x->view->level;
-
-    if (text.len > ACL_TEXT_MAX)
-        return "its rules are longer than 256 KiB";
-    if (level < REDIS_ACL_LEVEL || (level < EFFECTIVE_SETTINGS_LEVEL && acl_rules_limit_databases(r)) ||
-        level < modules_level_of_acl_rules(text) || (level < REDIS_ONLY_LEVEL && r->redis_only))
-        return "its rules need a newer version on all nodes of the cluster";
-    return NULL;
-}
-
 /* Having none counts only for a confined user, as an earlier import creates it. */
 static bool shares_a_password(const struct topo_user *u, const struct acl_rules *r)
 {
@@ -214,8 +200,8 @@ static enum outcome plan_redis(struct import *x, struct slice line)
     acl_rules_write(&wanted, &text);
     (void)acl_rules_of(&old, x->view, x->name);
     acl_rules_write(&old, &present);
-    if (error == NULL)
-        error = level_refusal(x, &wanted, buf_slice(&text));
+    if (error == NULL && text.len > ACL_TEXT_MAX)
+        error = "its rules are longer than 256 KiB";
     outcome =
         error != NULL ? invalid(x, error) : judge_redis(x, &wanted, buf_slice(&text), buf_slice(&present));
     x->loses_setuser =

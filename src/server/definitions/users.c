@@ -3,7 +3,6 @@
 #include <ctype.h>
 
 #include "base/diag.h"
-#include "base/features.h"
 #include "cluster/login/scram_verifiers.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/object.h"
@@ -176,12 +175,6 @@ bool declared_redis_check(const struct definitions *d, const json_t *item, struc
     return good;
 }
 
-/* Older nodes would give the user all databases, so it gets no access until they are upgraded. */
-static bool needs_newer_level(const struct topology *v, const struct acl_rules *rules)
-{
-    return v->level < EFFECTIVE_SETTINGS_LEVEL && acl_rules_limit_databases(rules);
-}
-
 static void read_declared_rules(const json_t *item, struct acl_rules *ret)
 {
     struct buf text = {0};
@@ -191,14 +184,13 @@ static void read_declared_rules(const json_t *item, struct acl_rules *ret)
     buf_fini(&text);
 }
 
-static bool is_declared_off(const struct server *s, const json_t *item)
+static bool is_declared_off(const json_t *item)
 {
     struct acl_rules rules;
     bool off;
 
     read_declared_rules(item, &rules);
-    off = needs_newer_level(topology_pin(s->topology), &rules) || !rules.on;
-    topology_unpin(s->topology);
+    off = !rules.on;
     acl_rules_fini(&rules);
     return off;
 }
@@ -209,7 +201,7 @@ void declared_redis_plan_mark_off(const struct definitions *d, const struct serv
                                   struct buf *command)
 {
     (void)d;
-    if (is_declared_off(s, item))
+    if (is_declared_off(item))
         definitions_plan_mark(s, DECLARED_OFF_SETTING, item, true, command);
 }
 
@@ -237,7 +229,7 @@ void declared_redis_plan_mark_on(const struct definitions *d, const struct serve
         diag_warn("a declared user stays disabled", "user=\"%.*s\" hint=\"gomsgctl user enable NAME\"",
                   (int)name.len, (const char *)name.data);
     topology_unpin(s->topology);
-    if (!is_declared_off(s, item))
+    if (!is_declared_off(item))
         definitions_plan_mark(s, DECLARED_OFF_SETTING, item, false, command);
 }
 
@@ -247,11 +239,6 @@ static void write_effective_rules(const struct topology *v, const json_t *item, 
     struct acl_rules rules;
 
     read_declared_rules(item, &rules);
-    if (needs_newer_level(v, &rules)) {
-        diag_error("a declared user is disabled: database permissions need a newer version on all nodes",
-                   "user=\"%.*s\"", (int)name.len, (const char *)name.data);
-        (void)acl_rules_change(&rules, SLICE_LIT("reset"));
-    }
     if (was_disabled_by_administrator(v, topo_user_find(v, name)))
         rules.on = false;
     acl_rules_write(&rules, out);

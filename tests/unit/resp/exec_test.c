@@ -70,36 +70,6 @@ Test(exec, a_key_that_was_not_named_in_advance_is_an_error)
     file_remove_tree(dir);
 }
 
-/* Rule 10: a node of an earlier version would stop its copy of the partition. */
-Test(exec, kinds_that_other_nodes_cannot_read_are_not_written)
-{
-    static const char refused[] = "-ERR '%s' needs a newer version on all nodes of the cluster\r\n";
-    char want[128];
-    struct rig r;
-
-    rig_init(&r);
-    r.lo.level = 2;
-    rig_start(&r);
-    rig_say(&r, "ZADD z 1 a\r\n");
-    snprintf(want, sizeof(want), refused, "zadd");
-    cr_assert_str_eq(rig_hear(&r, 10000), want);
-    rig_say(&r, "XADD x * a b\r\n");
-    snprintf(want, sizeof(want), refused, "xadd");
-    cr_assert_str_eq(rig_hear(&r, 10000), want);
-    rig_say(&r, "XGROUP CREATE x g 0 MKSTREAM\r\n");
-    snprintf(want, sizeof(want), refused, "xgroup|create");
-    cr_assert_str_eq(rig_hear(&r, 10000), want);
-    rig_say(&r, "SADD s a\r\n");
-    cr_assert_str_eq(rig_hear(&r, 10000), ":1\r\n");
-    rig_say(&r, "ZUNIONSTORE z 1 s\r\n");
-    snprintf(want, sizeof(want), refused, "zunionstore");
-    cr_assert_str_eq(rig_hear(&r, 10000), want);
-    log_store_set_level(r.po.store, 3);
-    rig_say(&r, "ZUNIONSTORE z 1 s\r\n");
-    cr_assert_str_eq(rig_hear(&r, 10000), ":1\r\n");
-    rig_stop(&r);
-}
-
 Test(exec, an_unwanted_reply_is_left_out_however_long_it_is)
 {
     struct rig r;
