@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "base/address.h"
-#include "base/features.h"
 #include "log/log.h"
 #include "server/link/private.h"
 
@@ -100,7 +99,7 @@ static int check_can_follow(struct server *s, const struct peer_status *source, 
     else if (source->link.role != LINK_SOURCE)
         err =
             link_fail(why, ERR_INVALID, "the other cluster is a standby itself; see gomsgctl why link there");
-    else if (v->level < MAX_OF(source->level, (uint32_t)CLUSTER_LINK_LEVEL))
+    else if (v->level < source->level)
         err = link_fail(why, ERR_UNSUPPORTED,
                         "upgrade all nodes of this cluster to the source's version first");
     else if (v->formed_partitions != source->formed_partitions)
@@ -220,10 +219,8 @@ static int recreate(struct server *s, struct cluster_link *link, struct buf *why
 }
 
 /* As after a restore of the source. A detour through a promotion would start the shovels. */
-static int forget_source(struct server *s, struct cluster_link *link, bool discard, struct buf *why)
+static int forget_source(struct cluster_link *link, bool discard, struct buf *why)
 {
-    if (log_store_level(s->logs) < LINK_HISTORY_LEVEL)
-        return link_fail(why, ERR_UNSUPPORTED, LINK_FOREIGN "; to follow it, upgrade all nodes first");
     if (!discard)
         return link_fail(why, ERR_NOT_EMPTY,
                          LINK_FOREIGN "; to replace this cluster's data with that one's, add --discard");
@@ -250,7 +247,7 @@ static int create(struct server *s, struct slice name, struct slice addresses, b
         return ERR_INVALID;
     if (exists) {
         err = recreate(s, &link, why);
-        if (err != ERR_FOREIGN || forget_source(s, &link, discard, why) != 0)
+        if (err != ERR_FOREIGN || forget_source(&link, discard, why) != 0)
             return err;
     }
     err = check_source(s, &link, &source, why);

@@ -73,10 +73,10 @@ static int read_point(struct round *r, struct slice response)
     uint64_t id = reader_be64(&in);
     uint8_t flags = reader_u8(&in);
     struct slice addresses = reader_lslice(&in);
-    uint64_t history = flags & POINT_HISTORY ? reader_be64(&in) : r->link.history;
+    uint64_t history = reader_be64(&in);
     struct slice patch = reader_slice(&in, reader_left(&in));
 
-    if (in.bad || id == 0 || !sorted_pairs_are_valid(patch))
+    if (in.bad || id == 0 || !(flags & POINT_HISTORY) || !sorted_pairs_are_valid(patch))
         return link_fail(&r->why, ERR_MALFORMED, "the source sent a malformed recovery point");
     if (flags & POINT_WHOLE)
         buf_clear(&next->image);
@@ -105,6 +105,8 @@ static int request_point(struct round *r)
         &r->why);
     if (err == 0)
         err = read_point(r, buf_slice(&response));
+    if (err == ERR_MALFORMED) /* reports the cause if the source's feature level is too low */
+        (void)link_peer_status(l, &r->link, 0, &(struct peer_status){0}, &r->why);
     buf_fini(&request);
     buf_fini(&response);
     return err;

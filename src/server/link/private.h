@@ -3,9 +3,9 @@
  *                    request                                response
  *   STATUS           -                                      struct peer_status; see link_put_status
  *   ATTACH           lslice name | lslice addresses         -
- *   POINT            be64 previous point | lslice addresses | be32 level | optional: be64 history
+ *   POINT            be64 previous point | lslice addresses | be32 level | be64 history
  *                                                           be64 point | u8 flags | lslice addresses |
- *                                                           with POINT_HISTORY: be64 history | a patch
+ *                                                           be64 history | a patch
  *   DEMOTE           -                                      -
  *   PROMOTION_POINT  -                                      link_end pairs
  *
@@ -25,9 +25,9 @@
 #include "server/link/link.h"
 
 enum point_flag {
-    POINT_WHOLE = 1, /* the patch applies to an empty image */
-    POINT_FINAL = 2, /* the source is demoted */
-    POINT_HISTORY = 4,
+    POINT_WHOLE = 1,   /* the patch applies to an empty image */
+    POINT_FINAL = 2,   /* the source is demoted */
+    POINT_HISTORY = 4, /* the response has the history; always set */
 };
 
 /* A link's `problem`; status.c adds the advice. */
@@ -153,6 +153,7 @@ struct peer_request {
 int link_call_peer(struct links *l, const struct cluster_link *link, struct peer_request q,
                    struct buf *response, struct buf *why);
 void link_disconnect(struct links *l, struct wan_client **client);
+/* ERR_LEVEL: the other cluster responded, but its feature level is too low for a link. */
 int link_peer_status(struct links *l, const struct cluster_link *link, uint64_t timeout_ms,
                      struct peer_status *ret, struct buf *why);
 void link_put_status(struct server *s, struct buf *out);

@@ -1,6 +1,5 @@
 /* The worker answers status requests and relays log requests to the leaders. Requests that block are queued
  * for a thread. */
-#include "base/features.h"
 #include "cluster/rpc/leader_call.h"
 #include "partition/cache_mode.h"
 #include "server/link/private.h"
@@ -138,16 +137,14 @@ static int put_point(struct links *l, enum link_role role, uint8_t flags, struct
                       &patch);
     buf_fini(&last->image);
     *last = next;
-    if (flags & POINT_HISTORY)
-        err = raise_history(l, role, buf_slice(&patch), out);
+    err = raise_history(l, role, buf_slice(&patch), out);
     if (err == 0) {
         link_read(l->server, &link);
         buf_clear(out); /* may describe an update that was retried */
         buf_put_be64(out, next.id);
-        buf_put_u8(out, flags);
+        buf_put_u8(out, flags | POINT_HISTORY);
         link_put_own_addresses(l->server, out);
-        if (flags & POINT_HISTORY)
-            buf_put_be64(out, link.history);
+        buf_put_be64(out, link.history);
         buf_put_slice(out, buf_slice(&patch));
     }
     buf_fini(&patch);
@@ -160,17 +157,14 @@ static int send_point(struct links *l, struct cluster_link *link, struct reader 
     uint8_t flags = (whole ? POINT_WHOLE : 0) | (link->role == LINK_DEMOTED ? POINT_FINAL : 0);
     struct slice addresses = reader_lslice(in);
     uint32_t level = reader_be32(in);
+    uint64_t history = reader_be64(in);
     int err = in->bad ? ERR_MALFORMED : 0;
-    uint64_t history;
 
     if (partitions_in_cache_mode(l->server->partitions))
         return link_fail(out, ERR_UNSUPPORTED, CACHE_MODE_REFUSAL);
     if (level < log_store_level(l->server->logs))
         return link_fail(out, ERR_UNSUPPORTED,
                          "the source runs a newer version; upgrade all nodes of the standby");
-    if (reader_left(in) != 0 && log_store_level(l->server->logs) >= LINK_HISTORY_LEVEL)
-        flags |= POINT_HISTORY;
-    history = reader_left(in) != 0 ? reader_be64(in) : 0;
     if (history > link->history)
         return link_confirm_rollback(l, history)
                    ? link_fail(out, ERR_MISMATCH, LINK_ROLLED_BACK)

@@ -1,7 +1,6 @@
 /* `link switchover`, `promote`, `drill`, `throttle` and `delete`. */
 #include <time.h>
 
-#include "base/features.h"
 #include "cluster/topology/placement.h"
 #include "server/common/lost_partitions.h"
 #include "server/link/private.h"
@@ -113,8 +112,11 @@ static bool is_consistent(const struct promotion *p)
 static int check_source_is_gone(struct server *s, const struct cluster_link *link, struct buf *why)
 {
     struct peer_status peer;
+    int err = link_peer_status(s->links, link, PROBE_MS, &peer, why);
 
-    if (link_peer_status(s->links, link, PROBE_MS, &peer, why) != 0 || (!peer.is_linked && !link->drill))
+    if (err == ERR_LEVEL) /* the source is running */
+        return err;
+    if (err != 0 || (!peer.is_linked && !link->drill))
         return 0;
     if (link->drill || peer.link.role > LINK_DEMOTED || peer.link.history < link->history)
         return link_fail(
@@ -150,8 +152,7 @@ static void assess(struct server *s, struct node_answers *answers, struct promot
     link_read(s, &link);
     v = topology_pin(s->topology);
     p->copying = link.partial || link.point_ms == 0;
-    /* Older nodes do not name the logs. */
-    p->beyond_topics = link.point_ms == 0 || (answers->unreachable && v->level < LINK_HISTORY_LEVEL);
+    p->beyond_topics = link.point_ms == 0;
     p->leaderless = !answers->complete;
     json_object_clear(p->topics);
     topic_names_collect(v, link_partition_is_behind, p->topics);
@@ -318,7 +319,6 @@ json_t *admin_link_promote(struct server *s, unsigned argc, const struct slice *
 
 /* ---- link drill ---- */
 
-/* An older source would take the drill for a promotion, and advise discarding its own data. */
 static int check_may_drill(struct server *s, const struct cluster_link *link, bool force, struct buf *why)
 {
     struct peer_status peer;
@@ -327,8 +327,6 @@ static int check_may_drill(struct server *s, const struct cluster_link *link, bo
     if (err != 0)
         return link_fail(why, err, "a drill needs a running source: %.*s; see gomsgctl why link",
                          (int)why->len, (const char *)why->data);
-    if (MIN_OF(peer.level, log_store_level(s->logs)) < LINK_HISTORY_LEVEL)
-        return link_fail(why, ERR_UNSUPPORTED, "upgrade all nodes of both clusters first");
     if (link->drill || !peer.is_linked || peer.link.role != LINK_SOURCE || peer.link.drill ||
         (link->role < LINK_STANDBY &&
          (link->role != LINK_SOURCE || link->generation <= peer.link.generation)))

@@ -1,6 +1,5 @@
 /* A recovery point is a backup point without files (cluster/backup/protocol.h). The source takes it on its
  * own, so the pause does not depend on the standby. */
-#include "base/features.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/topic_move.h"
@@ -39,8 +38,8 @@ static int mark(struct links *l, enum link_role role, uint64_t point, struct buf
 static bool omits_offline_topics(struct links *l, enum link_role role, uint64_t waited_us,
                                  struct node_answers *ends)
 {
-    return role == LINK_SOURCE && log_store_level(l->server->logs) >= LINK_HISTORY_LEVEL &&
-           ends->complete_where_led && (l->source.has_offline_topics || waited_us >= ELECTION_US) &&
+    return role == LINK_SOURCE && ends->complete_where_led &&
+           (l->source.has_offline_topics || waited_us >= ELECTION_US) &&
            link_mark_offline_partitions(l->server, &ends->result);
 }
 

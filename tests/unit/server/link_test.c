@@ -66,7 +66,7 @@ static void answer_pause(void *node, const struct bus_peer *from, struct bus_req
 int link_call_peer(struct links *l, const struct cluster_link *link, struct peer_request q,
                    struct buf *response, struct buf *why)
 {
-    (void)l, (void)link, (void)why;
+    (void)l, (void)why;
     if (q.type == WAN_DEMOTE) {
         sleeps_at_demotion = sleeps;
         sleeps = 0;
@@ -76,8 +76,9 @@ int link_call_peer(struct links *l, const struct cluster_link *link, struct peer
     }
     cr_assert_eq(q.type, WAN_POINT);
     buf_put_be64(response, 1);
-    buf_put_u8(response, POINT_WHOLE);
+    buf_put_u8(response, POINT_WHOLE | POINT_HISTORY);
     buf_put_lslice(response, SLICE_LIT(""));
+    buf_put_be64(response, link->history);
     topo_image_definitions(topology_view(server.topology), response);
     return 0;
 }
