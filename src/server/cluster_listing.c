@@ -200,7 +200,7 @@ static void merge_queue(struct merge *m, const struct api_counts *counts, const 
     set_number(row, "consumers", count.consumers);
     set_number(row, "dead_letters", count.letters);
     set_number(row, "bytes", total(m, id, USAGE_BYTES));
-    if (!has_answered(m, leader)) /* an older release reports counts, but no sizes */
+    if (!has_answered(m, leader)) /* it reported its counts, but missed the query for sizes */
         json_object_set_new(row, "bytes", json_null());
     json_object_set_new(row, "error", json_string(count.failed != 0 ? "it has failed on its leader" : ""));
 }
@@ -352,7 +352,7 @@ static void fetch_reports(struct merge *m, enum report_kind kind)
     struct api_reports reports;
     struct buf query = {0};
 
-    /* Without a report it only matters which nodes answer, so use a query that older releases know. */
+    /* Without a report it only matters which nodes answer, and NO_REPORT would be refused. */
     buf_put_u8(&query, kind == NO_REPORT ? API_QUERY_NODE : API_QUERY_LISTING);
     buf_put_u8(&query, (uint8_t)kind);
     api_query_nodes(m->server, &query, &reports);

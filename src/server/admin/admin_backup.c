@@ -12,7 +12,6 @@
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "base/service_thread.h"
@@ -364,8 +363,7 @@ static int record_completion(struct server *s, struct buf *answer)
 
     be64_put(time, (uint64_t)clock_wall_ms());
     topo_cmd_config_put(&p.command, SLICE_LIT(BACKUP_TIME_SETTING), slice_of(time, sizeof(time)));
-    err = log_store_level(s->logs) < BACKUP_TIME_LEVEL ? ERR_UNSUPPORTED
-                                                       : topology_propose_wait(s->topology, &p);
+    err = topology_propose_wait(s->topology, &p);
     buf_fini(&p.command);
     return err == 0 ? 0 : refuse(answer, err, topology_answer_text(err));
 }

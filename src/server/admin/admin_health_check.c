@@ -3,7 +3,6 @@
 #include <stdarg.h>
 
 #include "base/clock.h"
-#include "base/features.h"
 #include "cluster/topology/cluster_link.h"
 #include "server/admin/admin.h"
 #include "server/status/kafka_groups.h"
@@ -97,12 +96,10 @@ json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice
 
 /* A node that just died or has a full disk stays in the ISRs for a while. A node that cannot reach a peer
  * stays until a write waits for it. */
-static bool is_suspect(const struct topology *v, const json_t *nodes, const json_t *node)
+static bool is_suspect(const json_t *nodes, const json_t *node)
 {
-    if (node_stats_number(node, "uptime_ms") == 0)
-        return v->level >= NODE_STATS_LEVEL;
-    return node_stats_flag(node, "disk_full") || node_stats_flag(node, "disk_failed") ||
-           node_stats_cut_from(nodes, node) != 0;
+    return node_stats_number(node, "uptime_ms") == 0 || node_stats_flag(node, "disk_full") ||
+           node_stats_flag(node, "disk_failed") || node_stats_cut_from(nodes, node) != 0;
 }
 
 /* Whether the partition, without `self`, has a quorum of in-sync replicas only by counting suspect nodes.
@@ -116,7 +113,7 @@ static bool depends_on_suspect(const struct topology *v, const struct topo_parti
         const json_t *node = json_array_get(nodes, i);
         uint32_t id = (uint32_t)node_stats_number(node, "node");
 
-        reliable += id != self && topo_is_insync(p, id) && !is_suspect(v, nodes, node);
+        reliable += id != self && topo_is_insync(p, id) && !is_suspect(nodes, node);
     }
     return topo_partition_factor(v, p) != 1 && topo_is_insync(p, self) &&
            reliable < topo_partition_min_insync(v, p);
@@ -131,7 +128,7 @@ static bool is_voter(const struct topology_group *g, uint32_t node)
 }
 
 /* Without a majority of the voters all leases end, however many replicas are in sync. */
-static bool is_needed_for_majority(struct server *s, const struct topology *v, const json_t *nodes)
+static bool is_needed_for_majority(struct server *s, const json_t *nodes)
 {
     uint32_t self = topology_node_id(s->topology);
     unsigned voters = 0, reliable = 0;
@@ -145,7 +142,7 @@ static bool is_needed_for_majority(struct server *s, const struct topology *v, c
         uint32_t id = (uint32_t)node_stats_number(node, "node");
 
         reliable += id != self && is_voter(&g, id) && strcmp(node_stats_text(node, "state"), "away") != 0 &&
-                    !is_suspect(v, nodes, node);
+                    !is_suspect(nodes, node);
     }
     return is_voter(&g, self) && reliable <= voters / 2;
 }
@@ -154,7 +151,7 @@ static json_t *check_other_nodes(struct server *s)
 {
     json_t *nodes = server_node_stats(s);
     const struct topology *v = topology_pin(s->topology);
-    bool needed = is_needed_for_majority(s, v, nodes);
+    bool needed = is_needed_for_majority(s, nodes);
     unsigned count = 0;
 
     for (uint32_t i = 0; topo_partition_at(v, i) != NULL; i++)

@@ -1,7 +1,6 @@
 /* GOMSG cluster decommission, replace, forget, rebalance, cancel-moves and throttle-moves. Each only records
  * the request in the topology (topology/reassignment_settings.h); the controller executes it. */
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/compare_and_set.h"
@@ -28,18 +27,6 @@ static bool succeeded(int err, struct buf *why)
     if (err != 0)
         buf_put_str(why, topology_answer_text(err));
     return err == 0;
-}
-
-/* An older build stores the settings, but would ignore them as controller or leader. */
-static bool moves_supported(struct server *s, struct buf *why)
-{
-    uint32_t level = topology_pin(s->topology)->level;
-
-    topology_unpin(s->topology);
-    if (level >= MOVES_LEVEL)
-        return true;
-    buf_put_str(why, "every node must first run a build that supports this subcommand");
-    return false;
 }
 
 static bool node_arg(const struct topology *v, struct slice arg, const struct topo_node **ret,
@@ -155,7 +142,7 @@ static json_t *retire(struct server *s, unsigned argc, const struct slice *argv,
     int err;
 
     topology_unpin(s->topology);
-    if (!may || !moves_supported(s, why))
+    if (!may)
         return NULL;
     /* Record the successor first, then start the drain. The setting alone has no effect. */
     topo_cmd_retire(&command, node, successor);
@@ -242,7 +229,7 @@ json_t *admin_cluster_throttle_moves(struct server *s, unsigned argc, const stru
     struct buf command = {0};
     int64_t rate;
 
-    if (!admin_rate_arg(argv[0], &rate, why) || !moves_supported(s, why))
+    if (!admin_rate_arg(argv[0], &rate, why))
         return NULL;
     topo_cmd_throttle(&command, (uint64_t)rate);
     return succeeded(propose(s, &command), why) ? admin_cluster_moves(s, argc, argv, why) : NULL;
@@ -342,8 +329,6 @@ json_t *admin_cluster_cancel_moves(struct server *s, unsigned argc, const struct
     int err = ERR_MISMATCH;
     bool may;
 
-    if (!moves_supported(s, why))
-        return NULL;
     for (unsigned i = 0; i < TOPO_GUARD_TRIES && err == ERR_MISMATCH; i++) {
         v = topology_pin(s->topology);
         may = argc == 0 || cancel_arg(v, argv[0], &partition, why);

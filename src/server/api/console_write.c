@@ -114,7 +114,6 @@ void console_write_on_leader(struct api_request *r, uint32_t partition, enum con
     report = &reports.of[reports.count - 1];
     if (!report->answered || !relay_response(r, report))
         api_fail(r, 503, "service_unavailable",
-                 "The partition's leader did not respond, or runs an older version. Check the result before "
-                 "you retry");
+                 "The partition's leader did not respond. Check the result before you retry");
     api_reports_fini(&reports);
 }

@@ -1,5 +1,4 @@
 /* Handlers for /api/overview and the discovery routes: version, auth and feature flags. */
-#include "base/features.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/api/pagination.h"
 #include "server/api/samples.h"
@@ -10,13 +9,13 @@ static const char *const rabbitmq_flags[] = {
     "virtual_host_metadata",
 };
 
-static json_t *exchange_types(const struct topology *v)
+static json_t *exchange_types(void)
 {
     json_t *list = json_array();
 
 #define X(NAME, number, since_level, text)                                                                   \
-    json_array_append_new(list, json_pack("{s:s, s:s, s:b}", "name", text, "description", text " exchange",  \
-                                          "enabled", v->level >= (since_level)));
+    json_array_append_new(                                                                                   \
+        list, json_pack("{s:s, s:s, s:b}", "name", text, "description", text " exchange", "enabled", true));
 #include "cluster/topology/exchange_types.def"
 #undef X
     return list;
@@ -109,7 +108,7 @@ void api_overview(struct api_request *r)
         "management_version", api_text(version), "rabbitmq_version", api_text(version), "product_name",
         "GoMsg", "product_version", PACKAGE_VERSION, "erlang_version", "", "erlang_full_version", "",
         "cluster_name", api_cluster_name(v), "node", api_node_name(v, topology_node_id(r->server->topology)),
-        "exchange_types", exchange_types(v), "rates_mode", "basic", "cluster_tags", "node_tags",
+        "exchange_types", exchange_types(), "rates_mode", "basic", "cluster_tags", "node_tags",
         "is_op_policy_updating_enabled", 1, "disable_stats", api_flag(r, "disable_stats"),
         "enable_queue_totals", api_flag(r, "enable_queue_totals"), "statistics_db_event_queue", 0);
     api_unpin(r);
@@ -159,8 +158,7 @@ static json_t *feature_flags(struct api_request *r)
                               flag_take(json_sprintf("feature_level_%u", level),
                                         "Formats that all nodes of the cluster can read", level <= reached));
     for (size_t i = 0; i < ARRAY_LEN(rabbitmq_flags); i++)
-        json_array_append_new(rows, flag_take(json_string(rabbitmq_flags[i]), "As in RabbitMQ",
-                                              reached >= RABBITMQ_FLAGS_LEVEL));
+        json_array_append_new(rows, flag_take(json_string(rabbitmq_flags[i]), "As in RabbitMQ", true));
     return rows;
 }
 

@@ -104,9 +104,7 @@ static bool check_shovel(const struct topology *v, const struct topo_parameter *
                          const struct shovel_owner *owner, struct buf *why)
 {
     buf_put_str(why, "Validation failed\n\n");
-    if (v->level < SHOVEL_LEVEL) {
-        buf_put_str(why, SHOVELS_NEED_UPGRADE);
-    } else if (shovel_check_value(p->component, p->json, why) && shovel_check_rights(v, p, owner, why)) {
+    if (shovel_check_value(p->component, p->json, why) && shovel_check_rights(v, p, owner, why)) {
         buf_fini(why);
         return true;
     }
@@ -128,8 +126,7 @@ static bool put_shovel(struct api_request *r, const struct topo_parameter *p)
     memcpy(owner.host, r->host, sizeof(owner.host));
     ok = r->item != NULL || check_shovel(v, p, &owner, &why);
     if (ok && !(r->at_start && is_stored(r->server->config, v, p)))
-        ok = v->level < SHOVEL_LEVEL ? parameter_put(&command, p->component, p->scope, p->name, p->json, &why)
-                                     : shovel_parameter_put(&command, r->server->config, v, p, &owner, &why);
+        ok = shovel_parameter_put(&command, r->server->config, v, p, &owner, &why);
     api_unpin(r);
     return ok ? command.len == 0 || api_propose(r, &command) : api_bad_take(r, &why);
 }

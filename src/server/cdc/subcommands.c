@@ -138,8 +138,6 @@ static bool may_have_targets(const struct topology *v, const struct topo_capture
 {
     const struct topo_exchange *x = topo_exchange_find(v, c->vhost, c->exchange);
 
-    if (v->level < CAPTURE_LEVEL)
-        return refuse(why, "captures need a newer version on all nodes of the cluster");
     if (c->topic.len != 0 && topo_topic_find(v, c->topic) == NULL &&
         kafka_topic_collision(v, c->topic) != NULL)
         return refuse(why, "the topic's name differs from another one's only by dots and underscores");

@@ -42,11 +42,6 @@ static void check_state(struct diagnosis *q, json_t *n)
                          "{nodes} is being drained, and then leaves the cluster permanently");
     else if (node_stats_flag(n, "is_drained"))
         finding_add_node(q, n, FINDING_NODE_DRAINED, LEVEL_NOTE, advice, "{nodes} is drained");
-    if (json_object_get(n, "uptime_ms") != NULL && json_object_get(n, "facts") == NULL)
-        finding_add_node(q, n, FINDING_OLD_RELEASE, LEVEL_NOTE,
-                         "finish the upgrade; until then, on those nodes, run gomsgctl doctor",
-                         "problems with disks, certificates or transactions may be unknown: {nodes} "
-                         "{runs|run} an older release");
     if (node_stats_flag(n, "clock_off"))
         finding_add_node(q, n, FINDING_CLOCK_SKEW, LEVEL_BAD, ADVICE_CLOCK,
                          "fewer nodes can lead: the clock of {nodes} is off by more than 10 s");

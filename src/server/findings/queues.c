@@ -31,13 +31,6 @@ static unsigned count_blocked(struct server *s)
     return blocked;
 }
 
-static bool has_memory_alarm(const json_t *node)
-{
-    bool has_budgets = json_object_get(node, "engines") != NULL; /* older releases have none */
-
-    return node_stats_flag(node, has_budgets ? "queue_memory_alarm" : "memory_short");
-}
-
 /* A node with a full disk that leads nothing still forwards publishes (amqp/alarm.c). */
 static const char *blocking_cause(const json_t *n)
 {
@@ -47,7 +40,7 @@ static const char *blocking_cause(const json_t *n)
         return "are blocked: {nodes} {is|are} low on disk";
     if (leads && has_exhausted(n, ENGINE_QUEUES, ENGINE_DISK))
         return "are blocked: the disk budget of queues is exhausted on {nodes}";
-    if (!has_memory_alarm(n))
+    if (!node_stats_flag(n, "queue_memory_alarm"))
         return NULL;
     return node_stats_flag(n, "memory_short")
                ? "whose messages stay in memory are blocked: {nodes} {is|are} low on memory"

@@ -162,7 +162,7 @@ static uint64_t step(void *server)
     return all->due_us = MAX_OF(all->due_us, all->allowed_us);
 }
 
-/* A further byte in the query asks for the facts. An older release ignores it. */
+/* A further byte in the query asks for the facts. */
 static int answer_statistics(struct server *s, struct reader *query, struct buf *out)
 {
     json_t *row = server_own_node_stats(s);

@@ -33,13 +33,6 @@ __attribute__((format(printf, 3, 4))) static int refuse(struct outbox_draft *d, 
     return err;
 }
 
-static int check_level(const struct topology *v, struct outbox_draft *d)
-{
-    if (v->level >= OUTBOX_LEVEL)
-        return 0;
-    return refuse(d, ERR_LEVEL, "the outbox needs a newer version on all nodes of the cluster");
-}
-
 static bool may(const struct outbox_sender *s, struct access_request q)
 {
     return s->may == NULL || s->may(s->arg, &q);
@@ -101,10 +94,8 @@ int relays_draft_record(void *relays, const struct topology *v, const struct out
 {
     const struct topo_topic *t = topo_topic_find(v, r->topic);
     struct buf headers = {0};
-    int err = check_level(v, d);
+    int err;
 
-    if (err != 0)
-        return err;
     if (!may(&r->sender,
              (struct access_request){.kind = RULE_TOPIC, .operations = MAY_WRITE, .name = r->topic}))
         return refuse(d, ERR_ACCESS, "write access to topic '%.*s' refused", NAME_FMT(r->topic));
@@ -372,10 +363,8 @@ int relays_draft_message(void *relays, const struct topology *v, const struct ou
                          struct outbox_draft *d)
 {
     struct sending s = {.front = ((struct relays *)relays)->front, .view = v, .m = m, .d = d};
-    int err = check_level(v, d);
+    int err = check_sender(&s);
 
-    if (err == 0)
-        err = check_sender(&s);
     if (err == 0)
         err = compose(&s);
     if (err == 0)

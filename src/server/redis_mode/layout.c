@@ -36,7 +36,6 @@ struct layout_state layout_state(struct server *s)
     struct layout_state state = {.stored = topo_key_layout(v),
                                  .wants_primary = mode == CONFIG_RESP_PRIMARY,
                                  .agreed = shared.data != NULL || !server_is_clustered(s),
-                                 .supported = v->level >= PRIMARY_MODE_LEVEL,
                                  .coordinator = first == NULL ? 0 : first->leader};
 
     topology_unpin(s->topology);
@@ -65,11 +64,10 @@ static bool change_is_stalled(const struct layout *l) REQUIRES(l->lock)
     return found;
 }
 
-/* A node that starts serves no keys in a mode that is about to end. Before layout_start, its view may be
- * too old to have the layout or the feature level. */
+/* A node that starts serves no keys in a mode that is about to end. */
 static bool awaits_change(const struct layout *l, const struct layout_state *state) REQUIRES(l->lock)
 {
-    return !__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) && (state->supported || !l->started) &&
+    return !__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) &&
            state->wants_primary != state->stored.primary && state->stored.refusal[0] == '\0' &&
            !change_is_stalled(l);
 }
@@ -180,12 +178,7 @@ static uint64_t step(void *arg)
     if (!layout_adopt(l) || __atomic_load_n(&l->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
         return clock_mono_us() + POLL_US;
     state = layout_state(l->server);
-    if (has_work(&state) && !state.supported && !l->level_reported) {
-        diag_warn("resp.mode is not applied", "reason=\"%s\"", OLD_LEVEL_REFUSAL);
-        l->level_reported = true;
-    }
-    if (!has_work(&state) || !state.supported || !state.agreed ||
-        partitions_are_standby(l->server->partitions) ||
+    if (!has_work(&state) || !state.agreed || partitions_are_standby(l->server->partitions) ||
         state.coordinator != topology_node_id(l->server->topology)) {
         if (!participant_drop_stale_image(l->participant))
             return clock_mono_us() + RETRY_US;

@@ -13,13 +13,13 @@ static uint64_t percent_copied(struct server *s, const struct layout_state *stat
     return response.number;
 }
 
-static const char *phase_of(struct server *s, const struct layout_state *state, const char *refusal)
+static const char *phase_of(struct server *s, const struct layout_state *state)
 {
     if (state->stored.phase != LAYOUT_STABLE)
         return phase_name(state->stored.phase);
     if (partitions_keys_frozen(s->partitions))
         return phase_name(LAYOUT_CLEANING);
-    if (refusal[0] != '\0')
+    if (state->stored.refusal[0] != '\0')
         return state->stored.failed ? "failed" : "refused";
     if (state->wants_primary != state->stored.primary)
         return "checking";
@@ -29,10 +29,10 @@ static const char *phase_of(struct server *s, const struct layout_state *state, 
 json_t *admin_keys_mode(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     struct layout_state state = layout_state(s);
-    const char *refusal = !state.supported && state.wants_primary ? OLD_LEVEL_REFUSAL : state.stored.refusal;
 
     (void)argc, (void)argv, (void)why;
     return json_pack("{s:s, s:s, s:s, s:I, s:o}", "mode", mode_name(state.stored.primary), "wanted",
-                     mode_name(state.wants_primary), "phase", phase_of(s, &state, refusal), "copied_percent",
-                     (json_int_t)percent_copied(s, &state), "reason", admin_json_slice(slice_str(refusal)));
+                     mode_name(state.wants_primary), "phase", phase_of(s, &state), "copied_percent",
+                     (json_int_t)percent_copied(s, &state), "reason",
+                     admin_json_slice(slice_str(state.stored.refusal)));
 }

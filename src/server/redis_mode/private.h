@@ -4,7 +4,6 @@
 
 #include "base/clock.h"
 #include "base/diag.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "base/service_thread.h"
 #include "cluster/topology/key_layout.h"
@@ -13,7 +12,6 @@
 #include "server/redis_mode/layout.h"
 
 #define MODE_OPTION "resp.mode"
-#define OLD_LEVEL_REFUSAL "primary mode needs a newer version on all nodes of the cluster"
 
 struct layout {
     struct server *server;
@@ -25,7 +23,6 @@ struct layout {
     uint64_t started_us GUARDED_BY(lock);
     bool has_served;                    /* atomic: keys were unfrozen at some time since layout_start */
     uint64_t copied_bytes, total_bytes; /* atomic: progress, on the coordinator */
-    bool level_reported;
 };
 
 static inline const char *mode_name(bool primary)
@@ -44,7 +41,6 @@ struct layout_state {
     struct key_layout stored;
     bool wants_primary;
     bool agreed;          /* `wants_primary` is the cluster's value and not only this node's */
-    bool supported;       /* by the feature level */
     uint32_t coordinator; /* 0: none */
 };
 struct layout_state layout_state(struct server *s); /* any thread */

@@ -10,9 +10,9 @@ enum { TAG_SIZE = 16, KEY_SIZE = 64 };
 
 static const char *const uri_settings[] = {"src-uri", "dest-uri", "uri"};
 
-bool shovel_encryption_is_on(const struct config *cfg, const struct topology *v)
+bool shovel_encryption_is_on(const struct config *cfg)
 {
-    return cfg->security_encryption_key[0] != '\0' && v->level >= ENCRYPTED_URI_LEVEL;
+    return cfg->security_encryption_key[0] != '\0';
 }
 
 /* Appends the result. Encrypting sets `tag`, and decrypting verifies it. */

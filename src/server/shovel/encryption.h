@@ -11,7 +11,7 @@
 
 #include "server/shovel/shovel.h"
 
-bool shovel_encryption_is_on(const struct config *cfg, const struct topology *v);
+bool shovel_encryption_is_on(const struct config *cfg);
 /* Both change `value`, which belongs to the parameter `p`. They keep a setting that no key decrypts. */
 void shovel_decrypt(const struct config *cfg, const struct topo_parameter *p, json_t *value);
 void shovel_encrypt(const struct config *cfg, const struct topo_parameter *p, json_t *value);

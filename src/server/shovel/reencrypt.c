@@ -50,7 +50,7 @@ bool shovels_reencrypt(struct server *s)
     struct batch b = {.config = s->config, .view = topology_pin(s->topology)};
     int err = 0;
 
-    if (shovel_encryption_is_on(s->config, b.view) && is_responsible(s, b.view))
+    if (shovel_encryption_is_on(s->config) && is_responsible(s, b.view))
         for (size_t i = 0; i < ARRAY_LEN(components) && b.count < BATCH_MAX; i++)
             topo_each_parameter(b.view, components[i], SLICE_NONE, add_if_outdated, &b);
     topology_unpin(s->topology);

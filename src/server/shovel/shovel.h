@@ -17,7 +17,6 @@
 #define PARAMETER_UPSTREAM SLICE_LIT("federation-upstream")
 #define PARAMETER_UPSTREAM_SET SLICE_LIT("federation-upstream-set")
 #define SHOVEL_NEEDS_KEY "a URI is encrypted, and this node's security.encryption_key does not decrypt it"
-#define SHOVELS_NEED_UPGRADE "shovels and federation need all nodes to be upgraded"
 
 /* ---- life cycle: the main thread ---- */
 

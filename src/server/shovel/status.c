@@ -11,14 +11,10 @@
 /* Returns the responses (manager.c) in a list, each with its "node". */
 static json_t *ask_nodes(struct server *s, const char *restart_id)
 {
-    bool supported = topology_pin(s->topology)->level >= SHOVEL_LEVEL;
     json_t *responses = json_array();
     struct api_reports reports;
     struct buf query = {0};
 
-    topology_unpin(s->topology);
-    if (!supported)
-        return responses;
     buf_put_u8(&query, API_QUERY_SHOVELS);
     buf_put_str(&query, restart_id);
     api_query_nodes(s, &query, &reports);

@@ -129,7 +129,7 @@ bool shovel_parameter_put(struct buf *out, const struct config *cfg, const struc
     struct buf unused = {0};
     bool valid = shovel_stored_put_checked(&unused, p, stored, why); /* encryption would hide a NUL */
 
-    if (valid && shovel_encryption_is_on(cfg, v))
+    if (valid && shovel_encryption_is_on(cfg))
         shovel_encrypt(cfg, p, json_object_get(stored, "value"));
     valid = valid && shovel_stored_put_checked(out, p, stored, why);
     json_decref(stored);

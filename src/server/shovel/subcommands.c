@@ -110,9 +110,7 @@ static int put_enabled(struct buf *out, const struct config *cfg, const struct t
     bool ok = false;
 
     p.json = shovel_parameter_value(cfg, &p);
-    if (v->level < SHOVEL_LEVEL)
-        buf_put_str(why, SHOVELS_NEED_UPGRADE);
-    else if (shovel_is_encrypted(p.json))
+    if (shovel_is_encrypted(p.json))
         buf_put_str(why, SHOVEL_NEEDS_KEY);
     else if (shovel_uses_amqp_1_0(p.json))
         buf_put_str(why, "AMQP 1.0 is not supported");

@@ -1,16 +1,11 @@
 /* `config set cluster.total_partitions` and `partitions splits`. Any thread that may block. */
-#include "base/features.h"
 #include "server/split/private.h"
 
 static int propose_count(struct server *s, uint32_t count)
 {
-    uint32_t level = topology_pin(s->topology)->level;
     struct topology_proposal p = {0};
     int err;
 
-    topology_unpin(s->topology);
-    if (level < ADD_PARTITIONS_LEVEL)
-        return ERR_UNSUPPORTED;
     topo_cmd_partitions_raise(&p.command, count);
     err = topology_propose_wait(s->topology, &p);
     buf_fini(&p.command);
@@ -33,8 +28,6 @@ int splits_raise(struct server *s, struct slice count, struct buf *why)
     else if (err == ERR_LIMIT)
         buf_printf(why, "a cluster has at most %u partitions, including those without slots",
                    PARTITION_COUNT_MAX);
-    else if (err == ERR_UNSUPPORTED)
-        buf_put_str(why, PARTITIONS_OPTION " can be raised once all nodes are upgraded");
     else if (err != 0)
         buf_printf(why, PARTITIONS_OPTION ": %s", topology_answer_text(err));
     return err;

@@ -7,7 +7,6 @@
 #include <semaphore.h>
 
 #include "base/clock.h"
-#include "base/features.h"
 #include "base/service_thread.h"
 #include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/stats/client_list.h"
@@ -354,7 +353,6 @@ void api_query_responsive(struct server *s, uint32_t node, struct buf *silent, s
     struct broadcast *b = &q.broadcast;
     uint32_t self = topology_node_id(s->topology);
     const struct topology *v = topology_pin(s->topology);
-    bool supported = v->level >= REPORT_LEVEL;
 
     *question = (struct buf){0};
     if (b->bus != NULL)
@@ -363,11 +361,11 @@ void api_query_responsive(struct server *s, uint32_t node, struct buf *silent, s
     *ret = (struct api_reports){.of = mem_calloc(b->count + 1, sizeof(*ret->of)), .count = b->count + 1};
     ret->of[0].node = self;
     CHECK(sem_init(&q.done, 0, 0) == 0);
-    if (supported && b->count != 0)
+    if (b->count != 0)
         worker_run(data_worker(s), query_send, b);
     if (node == 0 || node == self)
         ret->whole = ret->of[0].answered = report(s->queries, buf_slice(&b->request), &ret->of[0].bytes) == 0;
-    while (supported && b->count != 0 && sem_wait(&q.done) < 0)
+    while (b->count != 0 && sem_wait(&q.done) < 0)
         continue;
     for (unsigned i = 0; i < b->count; i++) {
         struct broadcast_target *t = &b->targets[i];

@@ -3,7 +3,6 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "server/link/link.h"
 #include "server/tiering/private.h"
 
@@ -33,7 +32,7 @@ static void count_state(uint64_t topic_id, uint32_t index, const struct tier_sta
 static void census_init(struct census *c, struct tiering *t)
 {
     *c = (struct census){.view = topology_pin(t->server->topology)};
-    c->may_delete = links_hold_reason(t->server, c->view) == NULL && c->view->level >= TIERED_TOPICS_LEVEL;
+    c->may_delete = links_hold_reason(t->server, c->view) == NULL;
     c->digest = c->may_delete;
     memcpy(c->cluster_id, c->view->cluster_id, sizeof(c->cluster_id));
     topo_each_tier_state(c->view, count_state, c);

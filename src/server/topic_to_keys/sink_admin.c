@@ -290,12 +290,9 @@ static uint64_t topic_id_of(struct server *s, struct slice name, struct buf *why
 {
     const struct topology *v = topology_pin(s->topology);
     const struct topo_topic *t = topo_topic_find(v, name);
-    uint64_t id = t == NULL || v->level < SINK_LEVEL ? 0 : t->id;
+    uint64_t id = t == NULL ? 0 : t->id;
 
-    if (v->level < SINK_LEVEL)
-        buf_printf(why, "sinks need feature level %u, and the cluster is at %u: upgrade all nodes",
-                   SINK_LEVEL, v->level);
-    else if (t == NULL)
+    if (t == NULL)
         buf_put_str(why, "no such topic; create it, or declare the stream queue, first");
     topology_unpin(s->topology);
     return id;

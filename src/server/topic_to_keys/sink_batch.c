@@ -61,7 +61,7 @@ static enum sink_fault read_record(const struct record *r, const struct window *
     while (stream_record_next_header(&headers, &name, &value))
         if (!read_header(name, value, ret))
             return SINK_BAD_HEADER;
-    if (ret->op == KEY_WRITE_JSON_SET && (!w->allows_json || ret->field.data != NULL))
+    if (ret->op == KEY_WRITE_JSON_SET && ret->field.data != NULL)
         return SINK_BAD_HEADER;
     if (ret->op != KEY_WRITE_INCRBY && r->value.data == NULL) /* a tombstone, also with redis-op: set */
         ret->op = KEY_WRITE_DEL;

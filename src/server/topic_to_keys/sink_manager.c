@@ -257,7 +257,7 @@ static void tick(struct worker *w, struct io_timer *t)
     struct sinks *all = CONTAINER_OF(t, struct sinks, timer);
     const struct topology *v = topology_view(all->server->topology);
 
-    if (v->index != all->view_index && v->level >= SINK_LEVEL) {
+    if (v->index != all->view_index) {
         all->view_index = v->index;
         all->sweep_left = partitions_count(all->server->partitions);
         apply_view(all, v);

@@ -2,7 +2,6 @@
 #ifndef GM_SERVER_SINK_PRIVATE_H
 #define GM_SERVER_SINK_PRIVATE_H
 
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/rpc/leader_call.h"
 #include "cluster/topology/redis_stream_topic.h"
@@ -143,7 +142,6 @@ struct window {
     /* input */
     struct sink_batch_head head; /* head.partition hosts the topic partition */
     struct slice pattern;
-    bool allows_json;                 /* all nodes can apply it */
     const struct partitions *routing; /* borrowed */
     uint32_t partitions;
     struct sink_progress progress; /* advanced past the window */

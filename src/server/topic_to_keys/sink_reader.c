@@ -11,7 +11,6 @@
 
 #include "base/backoff.h"
 #include "base/diag.h"
-#include "base/features.h"
 #include "cluster/topology/topic_place.h"
 #include "server/topic_to_keys/sink_private.h"
 
@@ -293,7 +292,6 @@ static void read_window(struct pump *p)
     p->has_room = p->reading = true;
     p->window.progress = p->progress;
     p->window.routing = all->server->partitions;
-    p->window.allows_json = log_store_level(p->all->server->logs) >= SEARCH_LEVEL;
     p->window.head.primary = partitions_in_primary_mode(all->server->partitions);
     log_commit_init(&p->commit, all->worker, secured);
     p->job = (struct bg_job){.reply_to = all->worker, .run = read_run, .done = read_done};
