@@ -65,9 +65,8 @@ static int handle_error(const struct node *node, const char *error, struct buf *
     bool denied = strncmp(error, "NOPERM ", 7) == 0 || strncmp(error, "NOAUTH ", 7) == 0;
     bool first = why->len == 0;
     char *text = client_format_error(error);
-    bool final = denied || strncmp(error, "WRONGPASS ", 10) == 0 ||
-                 strstr(text, "does not support the subcommand") != NULL ||
-                 strstr(text, err_text(ERR_STANDBY)) != NULL;
+    bool final =
+        denied || strncmp(error, "WRONGPASS ", 10) == 0 || strstr(text, err_text(ERR_STANDBY)) != NULL;
     int err = final ? ERR_ACCESS : ERR_AGAIN;
 
     fail(node, err, text, why);

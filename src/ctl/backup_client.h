@@ -28,7 +28,7 @@ void backup_nodes_check(struct backup_nodes *n, const struct backup_log *l, cons
 /* Call often, so that no node releases the backup point while others are being read. */
 void backup_nodes_keepalive(struct backup_nodes *n);
 
-/* For the metric of the last backup. Older servers refuse it. */
+/* For the metric of the last backup. */
 void backup_report_completion(const struct ctl_options *o);
 
 #endif

@@ -77,13 +77,10 @@ static json_t *fetch(const struct ctl_options *o, const struct verb *v, char *ar
         argv[argc++] = rest;
     if (argument != NULL)
         argv[argc++] = argument;
-    argv[argc] = "--all-nodes";
-    reply = all_nodes ? client_ask_with_flag(o, argc + 1, argv, ret_code)
-                      : client_ask_json(o, argc, argv, false, ret_code);
+    if (all_nodes)
+        argv[argc++] = "--all-nodes";
+    reply = client_ask_json(o, argc, argv, false, ret_code);
     mem_free(request);
-    if (all_nodes && json_is_array(reply))
-        fprintf(stderr,
-                "gomsgctl: this server is older than gomsgctl: other nodes' results may be missing\n");
     if (!json_is_object(reply))
         return reply;
     report_missing(json_object_get(reply, "nodes"));

@@ -178,7 +178,7 @@ static json_int_t count_unreplicated(const struct watch *w)
     return count;
 }
 
-/* `moves` is also NULL on a node of an older build, which is being drained for its upgrade. */
+/* `moves` is NULL if its query failed. */
 static enum outcome check_node(struct watch *w, const json_t *moves)
 {
     int code;

@@ -4,7 +4,6 @@
 #include <hiredis/hiredis.h>
 #include <stdio.h>
 
-#include "base/features.h"
 #include "cluster/topology/events/events.h"
 #include "ctl/client/admin_client.h"
 #include "ctl/render.h"
@@ -30,20 +29,6 @@ static int print_events(redisContext *c)
     return EXIT_UNREACHABLE;
 }
 
-/* An older node accepts the subscription but never publishes. If the user may not query the version, assumes
- * a new one. */
-static bool is_too_old(redisContext *c)
-{
-    redisReply *r = redisCommand(c, "GOMSG version");
-    json_t *answer = r != NULL && r->type == REDIS_REPLY_STRING ? json_loads(r->str, 0, NULL) : NULL;
-    bool old =
-        answer != NULL && json_integer_value(json_object_get(answer, "feature_level")) < EVENT_PUSH_LEVEL;
-
-    json_decref(answer);
-    freeReplyObject(r);
-    return old;
-}
-
 int events_follow_main(const struct ctl_options *o)
 {
     int code = EXIT_UNREACHABLE;
@@ -52,11 +37,6 @@ int events_follow_main(const struct ctl_options *o)
 
     if (c == NULL)
         return code;
-    if (is_too_old(c)) {
-        fprintf(stderr, "gomsgctl: this server does not publish events: it is older than gomsgctl\n");
-        redisFree(c);
-        return EXIT_REFUSED;
-    }
     r = redisCommand(c, "SUBSCRIBE %s", EVENTS_CHANNEL);
     if (r == NULL || r->type == REDIS_REPLY_ERROR) {
         fprintf(stderr, "gomsgctl: %s\n", r == NULL ? c->errstr : r->str);

@@ -329,9 +329,6 @@ static const char *skip_code(const char *error)
 
 char *client_format_error(const char *error)
 {
-    /* The first release's error refers the user to a help text that does list the subcommand. */
-    if (strstr(error, "ERR unknown GOMSG verb;") == error)
-        error = "this server does not support the subcommand: it is older than gomsgctl";
     return render_name(slice_str(skip_code(error))); /* it may contain an untrusted name */
 }
 
@@ -405,15 +402,7 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     return c;
 }
 
-/* An older server rejects an unknown flag, or takes it for a name and returns a list. */
-static bool ignores_flag(const redisReply *r)
-{
-    return r != NULL && ((r->type == REDIS_REPLY_ERROR && strncmp(r->str, "ERR ", 4) == 0) ||
-                         (r->type == REDIS_REPLY_STRING && r->str[0] == '['));
-}
-
-static char *call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, bool has_flag,
-                  int *ret_code)
+char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
 {
     int ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
     redisContext *c = client_connect(o, quiet, ret_code);
@@ -428,10 +417,6 @@ static char *call(const struct ctl_options *o, int argc, char *const *argv, bool
     for (int i = 0; i < argc; i++)
         words[i + 1] = argv[i];
     r = redisCommandArgv(c, argc + 1, words, NULL);
-    if (has_flag && ignores_flag(r)) {
-        freeReplyObject(r);
-        r = redisCommandArgv(c, argc, words, NULL);
-    }
     mem_free(words);
     if (r != NULL && (r->type == REDIS_REPLY_STRING || r->type == REDIS_REPLY_STATUS)) {
         *ret_code = EXIT_DONE;
@@ -442,11 +427,6 @@ static char *call(const struct ctl_options *o, int argc, char *const *argv, bool
     freeReplyObject(r);
     redisFree(c);
     return text;
-}
-
-char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
-{
-    return call(o, argc, argv, quiet, false, ret_code);
 }
 
 /* Takes the text, which may be NULL. */
@@ -466,11 +446,6 @@ static json_t *parse_reply(char *text, bool quiet, int *ret_code)
 json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
 {
     return parse_reply(client_call(o, argc, argv, quiet, ret_code), quiet, ret_code);
-}
-
-json_t *client_ask_with_flag(const struct ctl_options *o, int argc, char *const *argv, int *ret_code)
-{
-    return parse_reply(call(o, argc, argv, false, true, ret_code), false, ret_code);
 }
 
 json_t *client_status(const struct ctl_options *o, int *ret_code)

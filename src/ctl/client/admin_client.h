@@ -19,8 +19,6 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
 char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code);
 /* The same, parsed. Owned, or NULL. */
 json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code);
-/* The same for a read-only request whose last word is a flag that makes the reply an object. If the server does not know the flag, repeats the request without it. */
-json_t *client_ask_with_flag(const struct ctl_options *o, int argc, char *const *argv, int *ret_code);
 json_t *client_status(const struct ctl_options *o, int *ret_code);
 /* If a quiet login failed on its user name or password, prints that error and returns true. Retrying cannot
  * help. */

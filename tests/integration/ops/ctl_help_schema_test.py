@@ -5,10 +5,8 @@ import os
 import re
 import shutil
 import site
-import socket
 import subprocess
 import tempfile
-import threading
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -23,7 +21,6 @@ from wire import Amqp
 VERBS = re.findall(r'^X\("([^"]+)", "([^"]*)"', Path(TOP, "src/ctl/verbs.def").read_text(), re.MULTILINE)
 SCRIPTS = {"bash": "gomsgctl", "zsh": "_gomsgctl", "fish": "gomsgctl.fish"}
 ZSHRC = "autoload compinit; compinit -Du; source <(gomsgctl completion zsh); PS1=ready:"
-FIRST_RELEASE_SAYS = b"-ERR unknown GOMSG verb; gomsgctl --help lists them"
 NOT_ALWAYS = {  # members that an idle node alone does not tell
     "groups": "error member",
     "cluster": "heard_ms disk_free sync_age_ms skew_ms lag_records lag_ms",
@@ -183,21 +180,6 @@ def a_node_that_leaves_is_told_of():
         for answer in begun, rows(first, "cluster", "moves"):
             assert answer["moves"] and all("partition" in move for move in answer["moves"])
         assert lacking("cluster decommission", begun) <= {*absent, "bytes", "left", "node", "removed"}
-
-
-@test
-def an_older_server_is_called_so():
-    def serve(listener):
-        with listener.accept()[0] as client:
-            asked = client.recv(999)
-            old = b'$19\r\n{"feature_level":2}' if b"version" in asked else FIRST_RELEASE_SAYS
-            client.sendall(old + b"\r\n")
-
-    with socket.create_server(("127.0.0.1", 0)) as listener, tempfile.TemporaryDirectory() as folder:
-        for words in ("why", "top", "cluster events --follow", f"backup {folder} --timeout 1"):
-            threading.Thread(target=serve, args=[listener], daemon=True).start()
-            said = ctl(None, "-s", "127.0.0.1:%d" % listener.getsockname()[1], *words.split(), code=1)
-            assert "older than gomsgctl" in said and "again" not in said, said
 
 
 @test

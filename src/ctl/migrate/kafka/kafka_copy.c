@@ -309,8 +309,8 @@ static bool append(struct move *m)
 
     if (m->preserve_offsets && m->target.code == EXIT_REFUSED)
         fprintf(stderr,
-                "--preserve-offsets requires the alter permission on the topic, a completed upgrade of "
-                "all nodes, and a topic that does not back a Redis stream.\n");
+                "--preserve-offsets requires the alter permission on the topic, and a topic that does not "
+                "back a Redis stream.\n");
     for (size_t i = 0; i < m->count && m->target.code == EXIT_DONE; i++) {
         all += m->lanes[i]->batch.len == 0 ? 0 : (uint64_t)m->lanes[i]->batch_offsets;
         if (m->lanes[i]->batch.len != 0 && !on_produced(m, m->lanes[i]))
