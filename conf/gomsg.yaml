@@ -21,7 +21,7 @@ node:
   # memory of the machine or its cgroup, minus one eighth or 2 GiB, whichever is smaller. Reloadable
   memory_limit: 0
   # Percentage of memory and of disk space reserved for each engine (keys, queues, topics); 0: none;
-  # -1: automatic, 5 percent (for upgraded clusters see docs/operate/upgrade.md). Reloadable
+  # -1: automatic, 5 percent. Reloadable
   engine_reserve: -1
   # Files or directories that declare users, ACLs, topics and RabbitMQ definitions, applied at each
   # start
@@ -81,10 +81,8 @@ resp:
   cluster_databases: 1
   # How a cluster serves Redis keys: cluster (sharded, as Redis Cluster), primary (one node leads
   # all keys, as Redis with Sentinel) or auto (the mode of the existing data; cluster for new data).
-  # Reloadable, the same on all nodes
-  # mode: auto
-  # Adapt CLUSTER NODES for Redisson, so that it keeps its sharded subscriptions when leaders
-  # change; auto: yes (for upgraded clusters, see docs/operate/upgrade.md)
+  # Reloadable, the same on all nodes mode: auto Adapt CLUSTER NODES for Redisson, so that it keeps
+  # its sharded subscriptions when leaders change; auto: yes
   redisson_workarounds: auto
   # CPU time that a search query without TIMEOUT may use on one node; 0: the maximum
   search_timeout: 500ms
@@ -166,8 +164,7 @@ kafka:
   # Default number of partitions for a new topic. Reloadable, the same on all nodes
   num_partitions: 4
   # Which new topics get their own replica lists: none (shared), those that request a replication
-  # factor or replicas, or all (dedicated); auto: requested (for upgraded clusters, see
-  # docs/operate/upgrade.md). Cluster only
+  # factor or replicas, or all (dedicated); auto: requested. Cluster only
   topic_placement: auto
   # Maximum number of topic partitions that each have a dedicated partition; further ones share
   # replica lists. Cluster only
@@ -208,14 +205,16 @@ amqp:
   # own timeout; 0: no limit. Reloadable
   consumer_timeout: 30m
   # Whether a dead-lettered message is dropped or waits when its target is full, for durable queues
-  # that set no dead-letter strategy; auto: drop (for upgraded clusters see
-  # docs/operate/upgrade.md). Reloadable
+  # that set no dead-letter strategy; auto: wait. Reloadable
   dead_letter_overflow: auto
-  # Ack level of a cluster's quorum queues, unless a policy sets ack-level; auto: synced (for
-  # upgraded clusters see docs/operate/upgrade.md). Reloadable, the same on all nodes
+  # Ack level of a cluster's quorum queues, unless a policy sets ack-level; auto: synced.
+  # Reloadable, the same on all nodes
   quorum_queue_ack: auto
+  # Order in which a quorum queue redelivers requeued messages, unless a policy sets requeue-order;
+  # auto: requeued, as in RabbitMQ. Reloadable
+  quorum_requeue_order: auto
   # Whether a cluster replicates a newly declared non-durable queue or keeps it in its leader's
-  # memory; auto: replicated (for upgraded clusters, see docs/operate/upgrade.md). Reloadable
+  # memory; auto: replicated. Reloadable
   non_durable_queues: auto
   # Where the leader of a new queue is placed, unless an argument or a policy decides. Reloadable
   queue_leader_locator: hash
@@ -294,8 +293,7 @@ kv:
   # refused. Reloadable, the same on all nodes
   maxmemory_policy: noeviction
   # Keys that count against kv.maxmemory; leader: keys of the partitions that this node leads, as in
-  # Redis Cluster; node: keys of all its replicas; auto: leader (for upgraded clusters see
-  # docs/operate/upgrade.md). Reloadable
+  # Redis Cluster; node: keys of all its replicas; auto: leader. Reloadable
   maxmemory_scope: auto
   # Memory limit for keys, replicas included, above which keys are evicted or writes are refused; 0:
   # limited only by node.engine_reserve. Reloadable
@@ -310,13 +308,11 @@ kv:
   # enable options, for example: --match user:* --topic users; --match cart:* --exchange carts
   captures: ''
   # Log growth after which a partition writes a snapshot, or earlier if disk space is low; 0: when
-  # its files reach 2.5 times the size of its keys (for upgraded clusters see
-  # docs/operate/upgrade.md). Reloadable
+  # its files reach 2.5 times the size of its keys. Reloadable
   snapshot_log_bytes: 0
   # Amount of older log retained after a snapshot, so that a briefly disconnected replica needs no
   # full resync; none is retained on a standalone node or when disk space is low; 0: proportional to
-  # the size of the keys, and only while a replica is out of sync (for upgraded clusters see
-  # docs/operate/upgrade.md)
+  # the size of the keys, and only while a replica is out of sync
   snapshot_keep_bytes: 0
 
 # The storage log of all three protocols: fsync, retention and compaction.
@@ -352,10 +348,8 @@ log:
   # Reloadable
   cleaner_memory: 64MiB
   # Interval at which files are rewritten to remove deleted keys, deleted records and acknowledged
-  # messages; 0: only to free disk space (for upgraded clusters see docs/operate/upgrade.md).
-  # Reloadable
-  # erase_interval: 1h
-  # Maximum number of logs kept memory-mapped for fast small appends
+  # messages; 0: only to free disk space. Reloadable erase_interval: 1h Maximum number of logs kept
+  # memory-mapped for fast small appends
   hot_max: 256
 
 # Clustering. A node without seeds is standalone and uses only total_partitions.
@@ -411,7 +405,7 @@ cluster:
   # reassigned. Cluster only
   rebalance_threshold: 0.1
   # What the controller balances: the count of replicas and leaders, or also their size and load;
-  # auto: load (for upgraded clusters, see docs/operate/upgrade.md). Cluster only
+  # auto: load. Cluster only
   rebalance_by: auto
   # Number of threads for replication and forwarded AMQP; 0: depends on node.threads. Cluster only
   data_threads: 0

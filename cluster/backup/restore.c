@@ -130,7 +130,7 @@ static int write_end(struct restore *r, const struct backup_log *l)
     struct effects fx = {.batch = &b,
                          .now_ms = MAX_OF(r->from->manifest->time_ms, log_last_timestamp(r->log))};
 
-    if (l->kind == LOG_MAIN && r->state.v.level >= TXN_LEVEL) {
+    if (l->kind == LOG_MAIN) {
         struct kv_ctx c = {.kv = kv_new(NULL), .fx = &fx, .db = KV_DB_INTERNAL, .now_ms = fx.now_ms};
 
         batch_begin(&b, fx.now_ms);

@@ -18,7 +18,7 @@
 #include "metrics/metrics.h"
 
 static const struct bus_row rows[BUS_TYPES] = {
-#define X(name, number, channel, since, text) [number] = {#name, channel, true},
+#define X(name, number, channel, text) [number] = {#name, channel, true},
 #include "cluster/bus/messages.def"
 #undef X
 };

@@ -34,7 +34,7 @@ struct bus_request; /* a request that was received and is not answered yet */
 enum bus_channel { BUS_CONTROL, BUS_DATA };
 
 enum bus_type {
-#define X(name, number, channel, since, text) BUS_##name = number,
+#define X(name, number, channel, text) BUS_##name = number,
 #include "cluster/bus/messages.def"
 #undef X
 };

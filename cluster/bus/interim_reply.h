@@ -1,4 +1,4 @@
-/* Interim replies (PIPELINING_LEVEL): any number of them may precede the reply to a request from another node,
+/* Interim replies: any number of them may precede the reply to a request from another node,
  * and all arrive in order. */
 #ifndef GM_CLUSTER_BUS_INTERIM_REPLY_H
 #define GM_CLUSTER_BUS_INTERIM_REPLY_H

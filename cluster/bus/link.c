@@ -267,7 +267,7 @@ static void take_refusal(struct link *l, struct slice payload)
 static void build_hello(struct link *l)
 {
     bus_identity(l->bus, l->channel, &l->mine);
-    if (l->dialled && l->additional) { /* an older node ignores the position */
+    if (l->dialled && l->additional) {
         l->mine.version = HELLO_SHARD_VERSION;
         l->mine.shard_position = (uint8_t)(((l->slot - BUS_DATA) * SHARD_POSITIONS + SHARD_POSITIONS / 2) / bus_shard_count(l->bus));
     }

@@ -3,7 +3,7 @@
  *   frame     be32 length of what follows | be32 CRC32C of what follows it | u16 type | u16 flags | be64 request id | payload
  *   chunk     the payload of a frame with FRAME_CHUNK begins: be32 bytes of the whole message | be32 where this piece goes; then the piece
  *   LZ4       the (rest of the) payload is: be32 length when unpacked | one LZ4 block
- *   interim   a reply with FRAME_INTERIM (level 14) leaves its request open
+ *   interim   a reply with FRAME_INTERIM leaves its request open
  *   error     the payload of a reply with FRAME_ERROR: uvarint length and name of the error as in base/err.def | text for people */
 #ifndef GM_CLUSTER_BUS_WIRE_H
 #define GM_CLUSTER_BUS_WIRE_H
@@ -74,7 +74,7 @@ bool proof_equal(const uint8_t a[PROOF_SIZE], struct slice b); /* in constant ti
 /* ---- refusals: X(NAME, number, what to do) ---- */
 #define BUS_REFUSALS(X)                                                                                                                         \
     X(VERSION, 1, "it uses a different bus protocol version: run builds of adjacent releases")                                                  \
-    X(LEVEL, 2, "its feature levels and ours do not overlap: upgrade the older node")                                                           \
+    X(LEVEL, 2, "the nodes' releases are too far apart: upgrade node by node through each release, or stop all nodes and start the new build") \
     X(CLUSTER, 3, "it is another cluster's node: correct cluster.seeds, or give the node an empty data directory")                              \
     X(PARTITIONS, 4, "its cluster.total_partitions differs: a new node needs the value of the others") \
     X(OURSELVES, 5, "this is the node itself")                                                                                                  \

@@ -6,6 +6,7 @@
 #include "cluster/topology/acl/access.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/object.h"
+#include "cluster/topology/upgrade.h"
 
 #define PLAIN_TAG "plain:"
 
@@ -113,15 +114,14 @@ bool login_admits_principal(const struct topology *v, const struct listener_poli
     bool granted = false;
 
     if (v == NULL || p->certificate_users == LISTENER_CERTIFICATE_ACCOUNT ||
-        topo_user_find(v, name) != NULL || topo_user_left_rules(v, name))
+        topo_user_find(v, name) != NULL || topo_user_deletion(v, name) == USER_DELETED)
         return false;
     for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
         if (slice_eq(name, reserved[i]))
             return false;
     if (p->certificate_users == LISTENER_CERTIFICATE_ANY)
         return true;
-    /* An older cluster may hold the ACLs of users whose deletion it did not record. */
-    if (p->certificate_users == 0 && v->formed_level < DELETED_USERS_LEVEL)
+    if (p->certificate_users == 0 && topo_user_may_be_deleted(v, name))
         return false;
     topo_each_rule_of(v, name, find_kafka_grant, &granted);
     return granted;

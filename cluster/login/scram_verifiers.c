@@ -54,7 +54,7 @@ struct login_verifiers *login_verifiers_new(const struct topology *v, struct sli
 {
     struct login_verifiers *d;
 
-    if (v == NULL || v->level < topo_command_since(TOPO_CMD_USER_VERIFIERS))
+    if (v == NULL)
         return NULL;
     d = mem_zalloc(sizeof(*d));
     buf_put_slice(&d->user, user);

@@ -10,8 +10,7 @@
 
 struct login_verifiers;
 
-/* With `adds`, the user keeps its existing passwords. Returns NULL if the feature level does not support
- * verifiers. */
+/* With `adds`, the user keeps its existing passwords. Returns NULL if `v` is NULL. */
 struct login_verifiers *login_verifiers_new(const struct topology *v, struct slice user, bool adds);
 /* `hash` is the stored form of the password (topo_verifier.of). Both are copied. */
 void login_verifiers_add(struct login_verifiers *d, struct slice hash, struct slice password);

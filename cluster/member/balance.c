@@ -144,7 +144,7 @@ const char *balancer_plan(struct balancer *b, const struct plan_input *in, bool 
     if (b->has_targets)
         review_targets(b, in);
     plan_with_targets(b, *in, ret);
-    b->resized |= in->view->level >= PLACEMENT_LEVEL && follows_resize(b, in->view, ret);
+    b->resized |= follows_resize(b, in->view, ret);
     if (b->has_targets || ret->change_count != 0 || ret->has_surplus)
         return NULL;
     if (b->resized || (by_load && now_ms - b->checked_ms >= CHECK_MS))

@@ -395,7 +395,7 @@ static void settle_settings(struct member *m, const struct topology *v)
     struct buf b = {0};
     uint64_t now = member_now_us();
 
-    if (v->replication_factor != 0 || v->level < 2 || m->o.replication_factor == 0 || m->o.replication_factor >= TOPO_REPLICAS_MAX || (m->settled_us != 0 && now - m->settled_us < ORDER_AGAIN_US))
+    if (v->replication_factor != 0 || m->o.replication_factor == 0 || m->o.replication_factor >= TOPO_REPLICAS_MAX || (m->settled_us != 0 && now - m->settled_us < ORDER_AGAIN_US))
         return;
     m->settled_us = now;
     topo_cmd_cluster_settings(&b, m->o.replication_factor, MIN_OF(m->o.min_insync, m->o.replication_factor));
@@ -442,11 +442,6 @@ static void act(struct member *m, const struct plan_input *in, const struct plan
         ends_want(m, plan->ends[i]);
 }
 
-static bool balances_by_load(const struct member *m, const struct topology *v)
-{
-    return m->o.rebalance_by != REBALANCE_BY_COUNT && (m->o.rebalance_by == REBALANCE_AUTO ? v->formed_level : v->level) >= LOAD_REPORTS_LEVEL;
-}
-
 static void decide_partitions(struct member *m, struct plan_input *in)
 {
     struct plan_options o = m->plan;
@@ -460,7 +455,7 @@ static void decide_partitions(struct member *m, struct plan_input *in)
     if (in->view->replication_factor != 0)
         o.replication_factor = in->view->replication_factor;
     in->options = &o;
-    reason = balancer_plan(&m->balancer, in, balances_by_load(m, in->view), member_now_us() / 1000, &plan);
+    reason = balancer_plan(&m->balancer, in, m->o.balances_by_count == NULL || !m->o.balances_by_count(m->o.arg), member_now_us() / 1000, &plan);
     if (reason != NULL)
         events_add(m, "rebalancing: %s", reason);
     act(m, in, &plan);
@@ -478,7 +473,7 @@ void controller_tick(struct member *m)
     member_take_timing(m);
     start_deferred_rounds(m);
     judge_clocks(m);
-    settle_settings(m, topology_view(m->o.topology)); /* the level may have been raised only now */
+    settle_settings(m, topology_view(m->o.topology));
     in = controller_input(m, facts, m->peer_count);
     retire_tick(m);
     decide_states(m, &in);

@@ -32,8 +32,7 @@ struct slice load_report_make(struct member *m)
     uint64_t now = member_now_us();
     struct member_usage *usage;
 
-    if (m->o.usage == NULL || m->alone || v->level < LOAD_REPORTS_LEVEL || v->partitions == NULL ||
-        now - m->usage_us < REPORT_US)
+    if (m->o.usage == NULL || m->alone || v->partitions == NULL || now - m->usage_us < REPORT_US)
         return SLICE_NONE;
     usage = mem_calloc(v->total_partitions, sizeof(*usage));
     if (!m->o.usage(m->o.arg, usage, v->total_partitions)) {

@@ -32,8 +32,6 @@ struct member_usage {
     uint64_t bytes;             /* of its logs */
     uint64_t requests, written; /* counters; `written` in bytes */
 };
-enum member_rebalance_by { REBALANCE_AUTO, REBALANCE_BY_COUNT, REBALANCE_BY_LOAD }; /* as in options.def */
-
 /* 0: the default. */
 struct member_timing {
     uint32_t lease_ms, failure_timeout_ms, replace_after_ms, replica_lag_max_ms;
@@ -47,7 +45,7 @@ struct member_options {
     uint32_t heartbeat_ms;
     struct member_timing timing;
     uint32_t rebalance_permille; /* cluster.rebalance_threshold */
-    enum member_rebalance_by rebalance_by;
+    bool (*balances_by_count)(void *arg); /* true: size and load are ignored; may be NULL */
     /* Fills `count` zeroed entries, on the control worker. False: not now. NULL: no load reports. */
     bool (*usage)(void *arg, struct member_usage *ret, uint32_t count);
     uint32_t replication_factor, min_insync; /* of the configuration, for a cluster that has not stored them yet */

@@ -215,7 +215,7 @@ static int recover(struct member *m, uint32_t partition, struct buf *out)
     }
     buf_put_uvarint(out, n);
     buf_put_uvarint(out, left);
-    buf_put_uvarint(out, absent); /* of those left: no replica is running or starting. Older nodes omit it. */
+    buf_put_uvarint(out, absent); /* of those left: no replica is running or starting. */
     mem_free(changes);
     mem_free(facts);
     return err;
@@ -237,7 +237,7 @@ int member_recover(struct member *m, uint32_t partition, uint32_t *ret_recovered
             r = reader_of(buf_slice(&b));
             *ret_recovered += (uint32_t)reader_uvarint(&r);
             *ret_left = (uint32_t)reader_uvarint(&r);
-            absent = reader_left(&r) == 0 ? 0 : (uint32_t)reader_uvarint(&r);
+            absent = (uint32_t)reader_uvarint(&r);
         }
         buf_fini(&b);
         if (err < 0 || *ret_left == absent)

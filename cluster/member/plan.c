@@ -117,7 +117,6 @@ static bool decide_state(const struct topo_node *n, void *arg)
     if (f->heard && f->silent_ms < o->failure_timeout_ms) {
         d.flags = (d.flags & TOPO_NODE_LEASE_MAY_RUN) | (f->slow ? TOPO_NODE_SLOW : 0u) | (f->clock_off ? TOPO_NODE_CLOCK_OFF : 0u) |
                   (f->building ? TOPO_NODE_BUILDING : 0u) | (f->full ? TOPO_NODE_FULL : 0u);
-        d.flags &= topo_node_flags_known(s->in->view);
         d.reason = PLAN_FITNESS;
     }
     if (!topo_node_alive(n)) {
@@ -236,7 +235,7 @@ static struct seat *next_owner(const struct work *w, const struct topo_partition
     const struct seat *now = seat_of(w, c->leader);
     struct seat *other;
 
-    if (w->v->level < SINGLE_COPIES_LEVEL || factor_of(w, c->index) != 1 || c->replicas.count != 2 || c->insync.count != 2 || c->chosen == c->leader || w->held[c->index] || !may_lead(now))
+    if (factor_of(w, c->index) != 1 || c->replicas.count != 2 || c->insync.count != 2 || c->chosen == c->leader || w->held[c->index] || !may_lead(now))
         return NULL;
     other = seat_of(w, c->replicas.nodes[c->replicas.nodes[0] == c->leader]);
     return may_lead(other) && !other->n->full && other->load < now->load ? other : NULL;
@@ -379,7 +378,6 @@ static void elect_by_word(struct topo_partition_change *c, uint32_t leader)
 static void recover(struct work *w, uint32_t index)
 {
     struct topo_partition_change c = current(w, index), *change;
-    struct topo_replica_set asked = c.last_known;
     uint32_t leader;
 
     if (c.leader != 0 || c.insync.count != 0 || c.eligible.count != 0 || c.last_known.count == 0)
@@ -390,17 +388,9 @@ static void recover(struct work *w, uint32_t index)
         if (s == NULL || !topo_node_alive(s->n))
             return;
     }
-    /* A live replica that was only killed left the sets in order, before them perhaps; it has what they lost with the power.
-     * Below level 3 last_known does not remember it. From there on a replica outside of it has missed commits, whatever its last epoch. */
-    for (unsigned i = 0; w->in->view->level < REMEMBERS_LEAVING_LEVEL && i < c.replicas.count; i++) {
-        const struct seat *s = seat_of(w, c.replicas.nodes[i]);
-
-        if (s != NULL && topo_node_alive(s->n))
-            topo_set_add(&asked, c.replicas.nodes[i]);
-    }
-    if (asked.count < c.replicas.count && !any_has_manifest(w, &asked))
+    if (c.last_known.count < c.replicas.count && !any_has_manifest(w, &c.last_known))
         return; /* they may have less than a stale replica, whose data the election would erase */
-    leader = greatest(w->in, &c, &asked);
+    leader = greatest(w->in, &c, &c.last_known);
     if (leader == 0) {
         want_ends(w, index);
         return;
@@ -434,7 +424,7 @@ static void elect_empty_replica(struct work *w, uint32_t index)
 
 static bool has_synced_log(struct work *w, uint32_t index)
 {
-    if (w->v->level < ACK_SYNCED_LEVEL || w->in->mark_synced == NULL)
+    if (w->in->mark_synced == NULL)
         return false;
     if (w->synced == NULL) {
         w->synced = mem_zalloc(w->v->total_partitions * sizeof(w->synced[0]));
@@ -952,7 +942,7 @@ uint32_t plan_handover_target(const struct plan_input *in, uint32_t partition, u
 bool plan_choose(const struct topology *v, uint32_t partition, uint32_t node, struct topo_partition_change *ret)
 {
     topo_change_of(ret, topo_partition_at(v, partition));
-    if (!topo_set_has(&ret->replicas, node) || (ret->replicas.nodes[0] == node && (ret->chosen == node || v->level < 3)))
+    if (!topo_set_has(&ret->replicas, node) || (ret->replicas.nodes[0] == node && ret->chosen == node))
         return false;
     put_first(&ret->replicas, node);
     ret->chosen = node;

@@ -33,6 +33,7 @@ int heartbeat_get(struct slice in, struct heartbeat *ret)
 {
     struct reader r = reader_of(in);
     uint64_t n;
+    uint8_t flags;
     int err = begin(&r);
 
     ret->node_id = reader_be32(&r);
@@ -47,14 +48,11 @@ int heartbeat_get(struct slice in, struct heartbeat *ret)
     ret->refuse_count = (unsigned)n;
     for (unsigned i = 0; i < ret->refuse_count; i++)
         ret->refuses[i] = (uint32_t)reader_uvarint(&r);
-    if (reader_left(&r) != 0) {
-        uint8_t flags = reader_u8(&r); /* unknown bits are ignored */
-
-        ret->condition.disk_full = flags & 1;
-        ret->condition.lost_manifest = flags >> 1 & 1;
-        ret->condition.unapplied = reader_uvarint(&r);
-        ret->condition.disk_free = reader_uvarint(&r);
-    }
+    flags = reader_u8(&r); /* unknown bits are ignored */
+    ret->condition.disk_full = flags & 1;
+    ret->condition.lost_manifest = flags >> 1 & 1;
+    ret->condition.unapplied = reader_uvarint(&r);
+    ret->condition.disk_free = reader_uvarint(&r);
     ret->load_report = reader_left(&r) != 0 ? reader_lslice(&r) : SLICE_NONE;
     return r.bad ? ERR_MALFORMED : err;
 }
@@ -137,7 +135,7 @@ int node_infos_get(struct slice in, struct member_node_info *ret, unsigned max)
         ret[i].condition.replication_age_ms = (uint32_t)reader_uvarint(&r);
         ret[i].clock_skew_ms = reader_varint(&r);
     }
-    for (unsigned i = 0; i < n && n == all && reader_left(&r) != 0; i++) { /* an older controller ends before */
+    for (unsigned i = 0; i < n && n == all; i++) {
         ret[i].condition.unapplied = reader_uvarint(&r);
         ret[i].condition.disk_free = reader_uvarint(&r);
     }

@@ -1,7 +1,7 @@
 /* Payloads of membership's messages; varints as in base/buf.h. What cannot be read is ERR_MALFORMED.
  *
  *   HEARTBEAT       u8 version | be32 node | be64 node epoch | be64 applied | be32 sync age ms | be32 replication age ms | be64 wall clock ms | u count, count x u node seen refused
- *                   | u8 1: its disk is full, 2: it lost its manifest | u records that its memory lacks | u free bytes of its disk (a build before level 3 ends in front of these)
+ *                   | u8 1: its disk is full, 2: it lost its manifest | u records that its memory lacks | u free bytes of its disk
  *                   | lslice load report (load_report.c), if there is one
  *     answer        u8 version | u8 granted | be64 index
  *   HANDOVER        u8 version | be32 partition | be32 leader epoch | be32 to

@@ -21,11 +21,6 @@ static bool has_readers(struct rpart *part)
     return replication_now_us() < part->readers_until_us;
 }
 
-static bool reports_applied(const struct rpart *part)
-{
-    return topology_view(part->r->o.topology)->level >= APPLIED_OFFSET_LEVEL;
-}
-
 /* A former leader has applied records that are not committed. */
 static int64_t visible_end(const struct rpart *part)
 {
@@ -34,7 +29,7 @@ static int64_t visible_end(const struct rpart *part)
 
 void applied_offset_describe(struct rlog *l, struct fetch_position *ret)
 {
-    if (l->key.kind != LOG_MAIN || !reports_applied(l->part))
+    if (l->key.kind != LOG_MAIN)
         return;
     l->part->told_applied = visible_end(l->part);
     ret->unapplied = ret->end - MIN_OF(l->part->told_applied, ret->end);
@@ -48,7 +43,7 @@ bool applied_offset_is_urgent(struct rpart *part)
 
 void applied_offset_report(struct rpart *part)
 {
-    if (part->following == NULL || part->main == NULL || part->main->log == NULL || !reports_applied(part))
+    if (part->following == NULL || part->main == NULL || part->main->log == NULL)
         return;
     if (visible_end(part) > part->told_applied)
         fetcher_report_applied(part->main, part->told_applied < part->awaited_applied);
@@ -63,7 +58,6 @@ void replication_await_received(struct replication *all, uint32_t partition)
 
 bool applied_offset_is_awaited(const struct rlog *l, const struct rpos *pos)
 {
-    /* A follower of an older level reports nothing unapplied, so it is never asked. */
     return l->key.kind == LOG_MAIN && pos->known && ALOAD(&l->part->waiter_count) != 0 &&
            MAX_OF(pos->end - pos->unapplied, pos->awaited_sent) < MIN_OF(log_hw(l->log), pos->end);
 }

@@ -2,25 +2,25 @@
  *
  * FETCH request
  *   u8 version | be64 session (0: begin anew) | u max wait ms | u max bytes
- *   version 2 (level 11; only if a node has several shards) has after the version: u8 follower's shard | u8 its shards | u8 leader's shard | u8 its shards
+ *   version 2 (only if a node has several shards) has after the version: u8 follower's shard | u8 its shards | u8 leader's shard | u8 its shards
  *   u count, count x partition:  u partition | u8 flags | v epoch
- *                                SUBSCRIBE: its logs follow below, those that are not listed have end 0.  MORE: not all of them yet.  PIECES: LONG is understood (builds of level 2 say neither and pass over the flag)
+ *                                SUBSCRIBE: its logs follow below, those that are not listed have end 0.  MORE: not all of them yet.  PIECES: always set; level 14 sends no LONG without it
  *   until the end, a position:   u partition | u8 kind | u id | u index | u end | v last epoch (-1: empty) | u durable end
- *                                with 0x80 in the kind, from level 10 on: only the durable, applied or pipelined end is new, and this answers no final response
- *                                from level 14 on, with 0x40 in the kind: then u unapplied records; with 0x20: clients read from this follower
+ *                                with 0x80 in the kind: only the durable, applied or pipelined end is new, and this answers no final response
+ *                                with 0x40 in the kind: then u unapplied records; with 0x20: clients read from this follower
  *
  * FETCH answer
- *   u8 version | u8 flags (1: the session is unknown: begin anew; 2, level 11: the leader has another number of shards) | u8 that number (2) | be64 session
+ *   u8 version | u8 flags (1: the session is unknown: begin anew; 2: the leader has another number of shards) | u8 that number (2) | be64 session
  *   u count, count x verdict:    u partition | u8 verdict | v epoch here
  *   until the end, a log:        u partition | v epoch | u8 kind | u id | u index | u8 status | u start | u high watermark | by status
- *                                with 0x80 in the status, from level 6 on: u length | senders (log/trimmed_outbox_dedup.h) behind the high watermark
- *                                with 0x40 in the status, from level 10 on: then u offset up to which the follower is to fsync at once
- *                                with 0x20 in the status, from level 14 on: the follower is to apply and report at once
+ *                                with 0x80 in the status: u length | senders (log/trimmed_outbox_dedup.h) behind the high watermark
+ *                                with 0x40 in the status: then u offset up to which the follower is to fsync at once
+ *                                with 0x20 in the status: the follower is to apply and report at once
  *                                  POSITION   -
  *                                  DATA       u length | whole batches
  *                                  DIVERGED   v epoch | u end         (R10, R11)
  *                                  RANGE      u end                   the asked offset lies beyond the leader's end or before its start (R13, rule 3)
- *                                  LONG       be64 handle | u length | header of the next batch, which is read in pieces by SNAPSHOT_READ; only to who said PIECES
+ *                                  LONG       be64 handle | u length | header of the next batch, which is read in pieces by SNAPSHOT_READ
  *
  * SNAPSHOT_OPEN request    u partition | u8 kind | u id | u index
  *               answer     u64 handle | u start S | u size of the file
@@ -30,7 +30,7 @@
  * LOG_ENDS request         u partition | v epoch (the asker's record's)
  *          answer          v epoch | until the end: u8 kind | u id | u index | u start | u end | v last epoch
  *
- * LOG_READ request         a position, as in FETCH | u8 flags (PIECES; older nodes send none and read none)           answer: a log, as in FETCH | be32 log_purges, unless 0 */
+ * LOG_READ request         a position, as in FETCH | u8 flags (PIECES)           answer: a log, as in FETCH | be32 log_purges, unless 0 */
 #ifndef GM_CLUSTER_REPLICATE_CODEC_H
 #define GM_CLUSTER_REPLICATE_CODEC_H
 
@@ -48,7 +48,7 @@ struct log_key {
     uint64_t id;    /* of the topology; the partition for a main log */
 };
 
-enum fetch_flag { FETCH_SUBSCRIBE = 1, FETCH_MORE = 2, FETCH_PIECES = 4, FETCH_NEEDS_RESYNC = 8 /* level 8 */ };
+enum fetch_flag { FETCH_SUBSCRIBE = 1, FETCH_MORE = 2, FETCH_PIECES = 4, FETCH_NEEDS_RESYNC = 8 };
 enum fetch_verdict {
     FETCH_OK,
     FETCH_FENCED,  /* a newer epoch is known here, or this node does not lead */

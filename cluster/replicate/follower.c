@@ -169,8 +169,7 @@ void fetcher_report_applied(struct rlog *l, bool urgent)
 
 void fetcher_report_fsync(struct rlog *l, bool urgent)
 {
-    /* Without the flag, the leader sends the records in flight again. A leader that can request fsyncs knows it. */
-    report(l, urgent ? AT_ONCE : SOON, l->fsync_to != 0 || l->part->r->followers_fsync);
+    report(l, urgent ? AT_ONCE : SOON, true);
 }
 
 /* ---- asking ------------------------------------------------------------------------------------------------------------------ */

@@ -6,10 +6,6 @@
  * With replication factor 1 that is not enough, since either replica may soon be the only one. A replica then
  * counts only up to its fsynced offset, also for the high watermark (watermark.c).
  *
- * In a mixed-version cluster, which cannot use synced_offset.c, ack level synced means that the write is on
- * the leader's disk. Any other replica may be dropped, so this must also be true of the next leader (rule
- * 12e): before a handover, and after a failover before the old leader is forgotten.
- *
  * After a power failure, rule 19 ranks the last-known replicas by last epoch and end offset. That finds the
  * committed records only if no such replica has different records at their offsets. A synced log therefore
  * commits nothing while a last-known replica may have a divergent tail (rule 12f). */
@@ -25,8 +21,6 @@ void synced_follow_topology(struct repl_shard *r)
 {
     const struct topology *v = topology_view(r->o.topology);
 
-    r->seeds_sync = v->level >= SYNCED_LEVEL;
-    r->followers_fsync = v->level >= ACK_SYNCED_LEVEL;
     r->replication_factor = topo_effective_factor(v, v->replication_factor);
 }
 
@@ -37,7 +31,7 @@ unsigned rpart_factor(const struct rpart *part)
 
 bool rpart_is_single_copy(const struct rpart *part)
 {
-    return part->r->seeds_sync && rpart_factor(part) == 1;
+    return rpart_factor(part) == 1;
 }
 
 void synced_request(struct rlog *l)
@@ -66,10 +60,9 @@ bool synced_may_look(const struct follower *f, uint64_t now)
 
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now)
 {
-    const struct repl_shard *r = part->r;
     bool enough = true;
 
-    if (!rpart_is_single_copy(part) && !(r->seeds_sync && seed_is(part, f->node_id)))
+    if (!rpart_is_single_copy(part) && !seed_is(part, f->node_id))
         return true;
     LIST_FOREACH (node, &part->logs) {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
@@ -92,30 +85,6 @@ bool synced_is_promised(const struct rlog *l)
     const struct topo_topic *t = l->key.kind == LOG_TOPIC ? record_topic(r, l->key.id) : NULL;
 
     return log_acks_synced(l->log) || (t != NULL && topo_topic_config(t, "flush.messages").len != 0);
-}
-
-static int64_t durable_at(const struct rlog *l, uint32_t node)
-{
-    for (unsigned i = 0; i < l->part->follower_count; i++) {
-        if (l->part->followers[i].node_id == node)
-            return l->pos[i].known ? l->pos[i].durable : 0;
-    }
-    return log_durable(l->log);
-}
-
-bool synced_lacks(struct rpart *part, uint32_t node)
-{
-    if (part->r->followers_fsync)
-        return false;
-    LIST_FOREACH (at, &part->logs) {
-        const struct rlog *l = LIST_ENTRY(at, struct rlog, node);
-
-        if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
-            continue;
-        if (durable_at(l, node) < log_end(l->log) && synced_is_promised(l))
-            return true;
-    }
-    return false;
 }
 
 /* The high watermark waits for ISR members anyway. A failed replica reports itself as empty. */

@@ -1,7 +1,7 @@
 /* Handing a partition's leadership over (rule 21).
  *
  *     asked     the successor is in sync and active, no other handover is under way. A node that stops and has no such takes one that lags: it catches up while the partition is parked
- *     copying   what queues in memory hold goes to the successor while the partition still serves (rule 18; from feature level 3 on)
+ *     copying   what queues in memory hold goes to the successor while the partition still serves (rule 18)
  *     parking   as work: who enters waits from now on, and the HANDOVER record goes into the main log
  *     carrying  the rest of those queues, and what of them is live
  *     draining  every in-sync member has reached the end of every log; given up after 200 ms. Where answers wait for a sync, the successor has synced it too (rule 12e); given up after 2 s
@@ -34,7 +34,7 @@ struct handover {
     enum handover_state state;
     uint32_t to;
     uint64_t begun_us, since_us; /* since_us: in this state */
-    uint64_t sync_asked_us; /* of the successor, last; 0: never */
+    bool awaited_fsync; /* draining has waited for the followers' fsyncs */
     struct buf record; /* of the HANDOVER effect */
     uint32_t version;  /* the proposal's */
     bool unsure;       /* one was not answered: it may be applied yet */
@@ -45,7 +45,6 @@ struct handover {
     struct rpart *part;
     struct bus_call call;
     bool calling;
-    bool carries; /* all nodes know how */
     bool begun;   /* the successor has something */
     bool more;    /* ... and lacks something */
     uint64_t left, left_since; /* bytes that it lacks: now, and at since_us */
@@ -109,7 +108,7 @@ static void enter(struct handover *h, enum handover_state state)
 {
     static const unsigned allowed[] = {
         [COPYING] = 1u << PARKING | 1u << DRAINING, /* a standby has no clients to park */
-        [PARKING] = 1u << CARRYING | 1u << DRAINING | 1u << RESUMING,
+        [PARKING] = 1u << CARRYING | 1u << RESUMING,
         [CARRYING] = 1u << DRAINING | 1u << RESUMING,
         [DRAINING] = 1u << SENT | 1u << RESUMING,
         [SENT] = 1u << RESUMING,
@@ -122,12 +121,12 @@ static void enter(struct handover *h, enum handover_state state)
 }
 
 /* False: it cannot be reached. */
-static bool tell_successor(struct rpart *part, enum carry_flag flag)
+static bool tell_successor_to_forget(struct rpart *part)
 {
     struct buf text = {0};
     bool sent;
 
-    carry_put_head(&text, part, flag);
+    carry_put_head(&text, part, CARRY_FORGET);
     sent = bus_shard_send(part->r->o.bus, part->r->index, part->handover->to, BUS_QUEUE_CARRY, buf_slice(&text));
     buf_fini(&text);
     return sent;
@@ -138,7 +137,7 @@ static void end_given_up(struct rpart *part)
 {
     struct repl_shard *r = part->r;
     struct handover *h = part->handover;
-    bool again = h->held_up && leave_is_under_way(r) && (partitions_lease_ok(r->o.partitions) || (h->carries && tell_successor(part, CARRY_FORGET)));
+    bool again = h->held_up && leave_is_under_way(r) && (partitions_lease_ok(r->o.partitions) || tell_successor_to_forget(part));
 
     __atomic_add_fetch(&r->all->handing_over, 1, __ATOMIC_ACQ_REL); /* replication_leave sees no gap */
     handover_forget(part);
@@ -153,7 +152,7 @@ static void end_given_up(struct rpart *part)
 static void take_back(struct rpart *part)
 {
     if (part->handover->begun)
-        tell_successor(part, CARRY_FORGET);
+        tell_successor_to_forget(part);
 }
 
 static void resume(struct rpart *part, const char *why)
@@ -290,25 +289,15 @@ static bool drained(struct rpart *part)
     return true;
 }
 
-/* It is asked again and again, since the message may be lost. */
 static bool successor_has_synced(struct rpart *part, uint64_t now)
 {
     struct handover *h = part->handover;
 
-    if (part->r->followers_fsync) {
-        if (synced_offset_drain(part))
-            return true;
-        h->sync_asked_us = now;
-        /* This wait only spares pending commits an error. A leader whose disk hangs must still hand over (rule 25). */
-        return now - h->since_us > DRAIN_SYNCED_US / 2;
-    }
-    if (!part->r->seeds_sync || !synced_lacks(part, h->to)) /* an older node cannot be asked */
+    if (synced_offset_drain(part))
         return true;
-    if (now - h->sync_asked_us >= AGAIN_US) {
-        h->sync_asked_us = now;
-        tell_successor(part, CARRY_SYNC);
-    }
-    return false;
+    h->awaited_fsync = true;
+    /* This wait only spares pending commits an error. A leader whose disk hangs must still hand over (rule 25). */
+    return now - h->since_us > DRAIN_SYNCED_US / 2;
 }
 
 void handover_progress(struct rpart *part)
@@ -327,7 +316,7 @@ void handover_progress(struct rpart *part)
     case DRAINING:
         if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now))
             send(part);
-        else if (now - h->since_us > (rpart_is_single_copy(part) || h->sync_asked_us != 0 ? DRAIN_SYNCED_US : DRAIN_US))
+        else if (now - h->since_us > (rpart_is_single_copy(part) || h->awaited_fsync ? DRAIN_SYNCED_US : DRAIN_US))
             resume_held_up(part, "in-sync replicas did not catch up in time");
         else
             replication_arm_soon(part->r);
@@ -467,10 +456,8 @@ void handover_worked(struct rpart *part)
     }
     if (part->work_err != 0)
         resume(part, err_name(part->work_err));
-    else if (h->state == PARKING && h->carries)
-        copy(part, CARRYING);
     else if (h->state == PARKING)
-        drain(part);
+        copy(part, CARRYING);
     else if (h->pieces.len != 0)
         send_pieces(part);
     else
@@ -529,7 +516,6 @@ static void begin(struct repl_shard *r, uint32_t partition, uint32_t to)
     part->handover->to = to;
     part->handover->part = part;
     part->handover->begun_us = part->handover->since_us = replication_now_us();
-    part->handover->carries = topology_view(r->o.topology)->level >= CARRY_LEVEL;
     put_record(part, &part->handover->record, to);
     diag_info("handing over leadership", "partition=%u to=%u", partition, to);
     if (rpart_leads_standby(part)) { /* no client writes, and fetching has stopped */
@@ -537,13 +523,7 @@ static void begin(struct repl_shard *r, uint32_t partition, uint32_t to)
         replication_arm_soon(r);
         return;
     }
-    if (part->handover->carries) {
-        copy(part, COPYING);
-        return;
-    }
-    enter(part->handover, PARKING);
-    part->park_wanted = true;
-    work_kick(part);
+    copy(part, COPYING);
 }
 
 struct asked {

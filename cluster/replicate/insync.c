@@ -140,12 +140,12 @@ void insync_vouch(struct rpart *part)
         propose(part, part->rec.insync);
 }
 
-/* Any request has the topology forget whom it remembers and the new set does not hold. Whom it holds a move may drop next (rule 12e). */
+/* Any request makes the topology forget the last-known and eligible replicas outside the new ISR. */
 static bool may_forget_for(struct rpart *part, uint32_t insync)
 {
     uint32_t remembered = part->rec.last_known | part->rec.eligible;
 
-    return remembered == 0 || has_synced(part) || ((remembered & ~insync) == 0 && !synced_lacks(part, part->r->node_id)) || log_store_health(part->r->o.logs) != 0 ||
+    return remembered == 0 || has_synced(part) || (remembered & ~insync) == 0 || log_store_health(part->r->o.logs) != 0 ||
            insync_vouch_is_overdue(part);
 }
 
@@ -270,7 +270,7 @@ void insync_joined(struct rpart *part, struct follower *f)
         return;
     if (!heard_in_this_epoch(part, f) || !record_node_may_join(part->r, f->node_id) || !reached_all(part, (unsigned)(f - part->followers)))
         return;
-    if (part->r->followers_fsync && !synced_offset_reached_by(part, f))
+    if (!synced_offset_reached_by(part, f))
         return;
     if (!synced_enough(part, f, now) || !may_forget_for(part, part->rec.insync | 1u << f->member))
         return; /* the scan comes back */

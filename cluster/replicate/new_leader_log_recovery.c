@@ -24,8 +24,6 @@ uint32_t tail_recovery_sources(const struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
 
-    if (topology_view(part->r->o.topology)->level < REMEMBERS_LEAVING_LEVEL)
-        return ~rec->adding;
     return rec->insync | rec->eligible | rec->last_known;
 }
 

@@ -35,7 +35,7 @@ bool pipeline_may_continue(const struct session *s, uint64_t now)
 {
     bool has_records = false;
 
-    if (!s->r->pipelines || s->pipeline.must_end || s->verdict_count != 0 || now >= s->parked_until_us)
+    if (s->pipeline.must_end || s->verdict_count != 0 || now >= s->parked_until_us)
         return false;
     if (now - s->pipeline.sent_us > SOON_US) /* a single write would need an extra message */
         return false;

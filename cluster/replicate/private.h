@@ -61,7 +61,6 @@ int record_member(const struct part_record *rec, uint32_t node);
 /* A follower of a partition led here. */
 struct follower {
     uint32_t node_id;
-    bool pieces;     /* it said that it takes long batches in pieces */
     bool needs_resync; /* it lacks the keys of cache mode, and does not join the in-sync set */
     unsigned member; /* its place in the record */
     struct rpeer *peer;
@@ -393,9 +392,6 @@ struct repl_shard {
         uint64_t rate;    /* bytes a second; 0: no throttle */
         struct list held; /* of struct rpos */
     } seed;
-    bool seeds_sync; /* fsync_before_isr_join.c */
-    bool followers_fsync;           /* all nodes support ack level synced */
-    bool pipelines;                 /* ... and interim responses */
     unsigned replication_factor;
     struct wan_client *source; /* owned; NULL until this cluster is a standby */
     struct list link_polling;  /* of struct link_log */
@@ -594,7 +590,6 @@ void synced_appended(struct rlog *l); /* following: its topic's flush.ms holds f
 bool synced_may_look(const struct follower *f, uint64_t now); /* whether it has caught up, again */
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now); /* to join the in-sync set */
 bool synced_is_promised(const struct rlog *l); /* its answers wait for a sync */
-bool synced_lacks(struct rpart *part, uint32_t node); /* leading: its disk may lack what was answered as synced */
 bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing until insync_vouch is through */
 
 /* synced_offset.c */
@@ -695,7 +690,7 @@ void topic_state_load(struct rlog *l); /* from the log, unless that is small */
 /* receive_transient_queues.c: the successor's part of queues in memory */
 bool carry_was_given_up(struct rpart *part); /* as work: the leader that carried them here went on itself */
 void carry_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
-enum carry_flag { CARRY_BEGIN = 1, CARRY_FORGET = 2, CARRY_SYNC = 4 };
+enum carry_flag { CARRY_BEGIN = 1, CARRY_FORGET = 2 };
 void carry_put_head(struct buf *out, const struct rpart *part, uint8_t flags);
 
 /* ends.c */

@@ -42,7 +42,6 @@ struct pull {
     struct pull_item *items; /* owned */
     size_t n, cap, at;
     bool recovers_tail, took, trims;
-    uint32_t refuses;   /* a node of an older build, which gives checkpoints only as a leader; 0 */
     uint32_t silent;    /* the node that was last left out, until it answers; 0 */
     uint64_t begun_us;
     bool busy;          /* a call is under way */
@@ -253,9 +252,9 @@ static enum pull_checkpoint checkpoint_for(struct rlog *l, const struct fetch_lo
 }
 
 /* Nothing is written there meanwhile, so the same checkpoint would not help a second time. */
-static bool awaits_checkpoint(const struct pull *p, const struct pull_item *it)
+static bool awaits_checkpoint(const struct pull_item *it)
 {
-    return it->wanted > it->tried && it->node != p->refuses;
+    return it->wanted > it->tried;
 }
 
 void pull_installed(struct rlog *l, int err)
@@ -268,11 +267,8 @@ void pull_installed(struct rlog *l, int err)
     it = &p->items[p->at];
     if (err == 0 || err == ERR_BUSY)
         p->since_us = replication_now_us();
-    if (err == 0 || try_later(p, it->node, err)) {
+    if (err == 0 || try_later(p, it->node, err))
         it->tried = it->wanted;
-        if (err == ERR_NOT_LEADER)
-            p->refuses = it->node;
-    }
     go_on(p);
 }
 
@@ -320,7 +316,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
     p->took = true;
     if (l->key.kind == LOG_QUEUE && !p->recovers_tail)
         it->wanted = checkpoint_for(l, a);
-    if (awaits_checkpoint(p, it))
+    if (awaits_checkpoint(it))
         return;
     follower_take_senders(l, a);
     if ((a->status == FETCH_DATA || a->status == FETCH_LONG) && missed_purge(p, it, l, a->data, purges)) {
@@ -514,7 +510,7 @@ static void go_on(struct pull *p)
             return; /* work comes back */
         if (rlog_open(l) != 0 || !wants_log(p, &it->key) || !is_ahead(l->log, it->epoch, it->end))
             continue;
-        if (awaits_checkpoint(p, it)) {
+        if (awaits_checkpoint(it)) {
             pieces_cancel(l);
             install_pull(l, it->node, it->wanted == PULL_RESTART);
         } else {
@@ -576,7 +572,6 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
     struct rlog *l = NULL;
     uint32_t purges = 0;
     int err = fetch_position_get(&rd, &pos);
-    bool pieces = err == 0 && reader_left(&rd) > 0 && (reader_u8(&rd) & FETCH_PIECES) != 0;
 
     if (err == 0)
         l = rlog_find(r, &pos.key);
@@ -594,7 +589,7 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
         } else {
             a.status = FETCH_DATA;
             err = log_read(l->log, pos.end, log_end(l->log), READ_BYTES, false, &span);
-            if (err == 0 && span.len > LONG_BYTES && pieces) {
+            if (err == 0 && span.len > LONG_BYTES) {
                 a.status = FETCH_LONG;
                 a.handle = ship_batch(r, from->node_id, &pos.key, -1, &span, &bytes);
                 a.data = buf_slice(&bytes);

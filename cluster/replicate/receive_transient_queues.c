@@ -5,8 +5,7 @@
  * main log.
  *
  *   QUEUE_CARRY   u32 partition | i32 leader epoch | u8 flags: 1 first message of a handover,
- *                 2 cancelled, 4 (alone, from level 5 on) sync now |
- *                 chunks (src/queue/transient_handover.c). The reply is empty */
+ *                 2 cancelled | chunks (src/queue/transient_handover.c). The reply is empty */
 #include "base/err.h"
 #include "cluster/replicate/private.h"
 #include "log/effect.h"
@@ -28,17 +27,13 @@ static int receive(struct repl_shard *r, uint32_t from, struct reader *in)
     struct rpart *part;
     struct queue_table *t;
 
-    if (in->bad || rpart_find(r, index) == NULL || (flags & ~(CARRY_BEGIN | CARRY_FORGET | CARRY_SYNC)) != 0)
+    if (in->bad || rpart_find(r, index) == NULL || (flags & ~(CARRY_BEGIN | CARRY_FORGET)) != 0)
         return ERR_MALFORMED;
     part = rpart_find(r, index);
     t = partition_queues(part->p);
     if (part->role != PARTITION_FOLLOWER || part->working == WORK_STEP || part->leader != from ||
         part->epoch != epoch)
         return ERR_AGAIN;
-    if ((flags & CARRY_SYNC) != 0) {
-        (void)log_store_request_round(r->o.logs);
-        return 0;
-    }
     if (flags != 0)
         queue_shelf_clear(t, 0);
     part->carried_epoch = (flags & CARRY_FORGET) != 0 ? -1 : epoch;

@@ -143,7 +143,7 @@ static bool has_synced_log(const struct rpart *part)
     const struct topology *v = topology_view(part->r->o.topology);
     bool *synced, found;
 
-    if (v->level < INCOMPLETE_REPLICAS_LEVEL || part->r->o.mark_synced == NULL)
+    if (part->r->o.mark_synced == NULL)
         return false;
     synced = mem_calloc(v->total_partitions, sizeof(*synced));
     part->r->o.mark_synced(v, synced);

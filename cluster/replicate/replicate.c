@@ -88,7 +88,6 @@ static void plan_all(struct repl_shard *r)
 {
     seed_follow_throttle(r);
     synced_follow_topology(r);
-    r->pipelines = topology_view(r->o.topology)->level >= PIPELINING_LEVEL;
     link_follow_topology(r);
     r->awaits_partition = false;
     RPART_FOREACH (part, r) {

@@ -154,8 +154,7 @@ static bool may_differ_below_start(const struct rlog *l, const struct follower *
         return false;
     if ((part->rec.insync | part->rec.eligible | part->pending) >> f->member & 1)
         return false;
-    return topology_view(part->r->o.topology)->level >= EMPTY_HAS_NO_EPOCH_LEVEL &&
-           p->epoch != (p->end < log_end(l->log) ? log_epoch_at(l->log, p->end) : log_last_epoch(l->log));
+    return p->epoch != (p->end < log_end(l->log) ? log_epoch_at(l->log, p->end) : log_last_epoch(l->log));
 }
 
 static void note_main(struct rlog *l, struct follower *f)
@@ -374,7 +373,6 @@ static void take_subscription(struct session *s, uint32_t index, unsigned flags,
     }
     f->subscribed = false;
     f->needs_resync = (flags & FETCH_NEEDS_RESYNC) != 0;
-    f->pieces = (flags & FETCH_PIECES) != 0;
     reset_positions(part, f, slot);
     f->fresh = true;
     list_remove(&part->fresh_node);
@@ -540,16 +538,6 @@ static bool put_long(struct session *s, struct rpos *pos, struct fetch_log *a, s
     return a->handle != 0;
 }
 
-/* A follower of an earlier version gets a batch whole, and one above what the bus carries never; what else it follows goes on. */
-static bool too_long(struct rpos *pos, const struct log_span *span)
-{
-    if (span->len <= BUS_MESSAGE_MAX - (8u << 20))
-        return false;
-    DIAG_EVERY(DIAG_ERROR, "a batch is too large for a follower that runs an earlier version: upgrade that node", "log=\"%s\" offset=%lld bytes=%zu node=%u",
-               log_dir(pos->log->log), (long long)span->base, span->len, pos->log->part->followers[pos->slot].node_id);
-    return true;
-}
-
 /* Whether the follower may lack committed records of a topic, which may be compacted by now. */
 static bool catches_up(const struct rpos *pos)
 {
@@ -622,12 +610,8 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
     }
     err = pos->read_cold ? log_read(l->log, from, end, max, false, &span)
                          : log_read_nowait(l->log, from, LOG_NOWHERE, end, max, false, &span);
-    if (err == 0 && span.len > LONG_BYTES && l->part->followers[pos->slot].pieces)
+    if (err == 0 && span.len > LONG_BYTES)
         return put_long_or_begin_again(s, pos, a, &span, out);
-    if (err == 0 && too_long(pos, &span)) {
-        log_span_release(&span);
-        return false;
-    }
     if (err == ERR_AGAIN || (err == 0 && span.len != 0 && !pos->read_cold && !log_span_is_warm(&span))) {
         read_elsewhere(s, pos, &span);
         return false;
@@ -889,10 +873,9 @@ static int take_request(struct session *s, struct reader *rd, uint64_t parts)
     return err;
 }
 
-/* An older follower has no third request, so it could not report again before the response. */
 static void overtake(struct session *s)
 {
-    if (!s->r->pipelines || s->overtaken != NULL || s->answer_queued) {
+    if (s->overtaken != NULL || s->answer_queued) {
         answer(s, false);
         return;
     }

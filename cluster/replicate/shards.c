@@ -1,8 +1,6 @@
 /* Divides the partitions among the data workers, and starts and stops their shards.
  *
- * Shards replicate independently. They share only node-wide limits, such as the reassignment throttle. A node
- * of an earlier version has one fetch session per peer, so a node that starts below DATA_SHARDS_LEVEL keeps all
- * partitions in shard 0 until its next start. */
+ * Shards replicate independently. They share only node-wide limits, such as the reassignment throttle. */
 #include "base/diag.h"
 #include "base/features.h"
 #include "base/mem.h"
@@ -105,20 +103,16 @@ int replication_new(const struct replication_options *options, struct replicatio
 static void start_shards(struct worker *w, struct mail *m)
 {
     struct replication *all = CONTAINER_OF(m, struct replication, start_mail);
-    unsigned active = topology_view(all->o.topology)->level >= DATA_SHARDS_LEVEL ? all->shard_count : 1;
 
     (void)w;
-    if (active != all->shard_count)
-        diag_info("replication uses one thread until this node restarts after the cluster's upgrade",
-                  "data_threads=%u", all->shard_count);
     add_new_partitions(all);
     mutex_lock(&all->lock);
     for (uint32_t i = 0; i < all->count; i++)
-        all->parts[i]->r = all->shards[shard_of_partition(i, active)];
-    ASTORE(&all->active_shards, active);
+        all->parts[i]->r = all->shards[shard_of_partition(i, all->shard_count)];
+    ASTORE(&all->active_shards, all->shard_count);
     mutex_unlock(&all->lock);
     rlogs_watch_opened(all);
-    for (unsigned i = active; i > 0; i--)
+    for (unsigned i = all->shard_count; i > 0; i--)
         shard_start(all->shards[i - 1]);
 }
 

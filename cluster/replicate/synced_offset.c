@@ -89,21 +89,18 @@ void synced_offset_update(struct rlog *l)
 {
     struct rpart *part = l->part;
     /* A request from an earlier leadership may refer to truncated records. */
-    int64_t wanted = MIN_OF(log_synced_wanted(l->log), log_end(l->log)), synced;
+    int64_t wanted = MIN_OF(log_synced_wanted(l->log), log_end(l->log)), synced, on_followers;
 
     CHECK(rpart_leads(part) && l->pos != NULL);
-    if (wanted == 0 || (part->r->followers_fsync && wanted <= log_synced(l->log)))
+    if (wanted == 0 || wanted <= log_synced(l->log))
         return;
     synced = log_durable(l->log); /* log_set_synced limits it to the high watermark */
-    if (part->r->followers_fsync) {
-        int64_t on_followers = request_from_followers(l, wanted);
-
-        synced = MIN_OF(synced, on_followers);
-        if (!has_majority(part) && needs_majority(l))
-            return;
-        if (synced < wanted && (part->rec.last_known & ~part->rec.insync) != 0)
-            watermark_hasten_vouch(part);
-    }
+    on_followers = request_from_followers(l, wanted);
+    synced = MIN_OF(synced, on_followers);
+    if (!has_majority(part) && needs_majority(l))
+        return;
+    if (synced < wanted && (part->rec.last_known & ~part->rec.insync) != 0)
+        watermark_hasten_vouch(part);
     log_set_synced(l->log, synced);
 }
 

@@ -139,7 +139,7 @@ static void take_sample(struct worker *w, struct io_timer *timer)
     c->no_lease_ms = has_lease ? 0 : aged(c->no_lease_ms);
     mutex_unlock(&c->lock);
     __atomic_store_n(&c->has_trouble, !has_lease || report.len != 0, __ATOMIC_RELAXED);
-    if (report.len != 0 && v->level >= CUT_REPORTS_LEVEL)
+    if (report.len != 0)
         (void)bus_cast(c->o.bus, BUS_CUTS, buf_slice(&report));
     buf_fini(&report);
 }

@@ -80,7 +80,7 @@ static bool read_request(struct served *s, struct slice payload)
         return false;
     buf_put_slice(&s->partitions, reader_lslice(&r));
     buf_put_slice(&t->arguments, reader_lslice(&r));
-    s->id = reader_left(&r) > 0 ? reader_be64(&r) : 0; /* an older node sends none, and cancels nothing */
+    s->id = reader_be64(&r);
     s->query.partitions = buf_slice(&s->partitions);
     return !r.bad && t->kind <= SEARCH_TASK_DELETE && t->dialect != 0;
 }

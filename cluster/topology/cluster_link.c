@@ -90,7 +90,7 @@ char *cluster_link_all_addresses(const struct cluster_link *l)
 
 unsigned topo_partition_factor(const struct topology *v, const struct topo_partition *p)
 {
-    if (p->factor == 0 || v->link_role <= LINK_DEMOTED || v->formed_level < STANDBY_FACTOR_LEVEL)
+    if (p->factor == 0 || v->link_role <= LINK_DEMOTED)
         return p->factor;
     return p->factor < topo_effective_factor(v, v->replication_factor) ? 0 : p->factor;
 }

@@ -49,7 +49,7 @@ struct cluster_link {
     int32_t first_epoch; /* of all partitions */
     int32_t lossy_epoch; /* first_epoch of the last promotion that may have lost writes; 0: none */
 
-    /* From LINK_HISTORY_LEVEL on. */
+    /* Absent from settings that were stored before level 14. */
     uint64_t history; /* a source raises it for new recovery points; a standby has the last value received */
     bool drill;       /* the promotion is a test, and the peer is still production */
     bool starts_over; /* only in an update to LINK_RESETTING: nothing is shared with the source */

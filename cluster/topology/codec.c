@@ -2,12 +2,12 @@
  *
  *   be32 level, be64 index, 16 cluster id, be32 partitions, be64 next id, be64 next producer id, then objects: a letter and its fields, ended by 'E'.
  *
- * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
+ * From level 2 on: 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
  * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h); 'p': a parameter.
  * 'F' instead of 'V', also from level 3 on: a virtual host whose firehose is on.
  * From level 11 on, 'O': the use and factor of the partition in front; 'H': the placement of the topic in front.
  * 'c', from level 3 on: the user in front is confined. 'h', from level 4 on: its foreign hash.
- * 'L', from level 8 on: the level at which the cluster was formed. */
+ * 'L', from level 8 on: defaults_level. */
 #include "base/err.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/orphaned_bindings.h"
@@ -51,13 +51,6 @@ EACH(nodes, topo_node, {
         buf_put_lslice(b, o->endpoints[i].host);
         buf_put_be16(b, o->endpoints[i].port);
     }
-})
-EACH(nodes_of_level_1, topo_node, {
-    buf_put_u8(b, 'N');
-    buf_put_be32(b, o->id);
-    buf_put(b, o->uuid, 16);
-    buf_put_be64(b, o->epoch);
-    buf_put_lslice(b, o->name);
 })
 EACH(vhosts, topo_vhost, {
     buf_put_u8(b, o->traced ? 'F' : 'V');
@@ -225,12 +218,11 @@ void topo_state_stream(const struct topology *v, struct buf_stream *stream)
     buf_put_be32(out, v->total_partitions);
     buf_put_be64(out, v->next_id);
     buf_put_be64(out, (uint64_t)v->next_producer_id);
-    pmap_each_prefix(&v->nodes, SLICE_NONE, v->level < 2 ? encode_nodes_of_level_1 : encode_nodes, out);
-    if (v->level >= 2)
-        encode_level_2(v, out);
-    if (v->level >= TOPO_FORMED_LEVEL_SINCE && v->formed_level != 0) {
+    pmap_each_prefix(&v->nodes, SLICE_NONE, encode_nodes, out);
+    encode_level_2(v, out);
+    if (v->defaults_level != 0) {
         buf_put_u8(out, 'L');
-        buf_put_be32(out, v->formed_level);
+        buf_put_be32(out, v->defaults_level);
     }
     if (v->formed_partitions != v->total_partitions) {
         buf_put_u8(out, 'G');
@@ -354,10 +346,10 @@ static int decode_slots(struct topo_state *s, struct reader *r)
     return topo_slots_decode(&s->v, r);
 }
 
-static int decode_formed_level(struct topo_state *s, struct reader *r)
+static int decode_defaults_level(struct topo_state *s, struct reader *r)
 {
-    s->v.formed_level = reader_be32(r);
-    return r->bad || s->v.formed_level > s->v.level ? ERR_CORRUPT : 0;
+    s->v.defaults_level = reader_be32(r);
+    return r->bad || s->v.defaults_level > s->v.level ? ERR_CORRUPT : 0;
 }
 
 static int decode_node_of_level_1(struct topo_state *s, struct reader *r)
@@ -652,7 +644,7 @@ static int decode_config(struct topo_state *s, struct reader *r)
 static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['A'] = decode_rule,
     ['p'] = decode_parameter,
-    ['L'] = decode_formed_level,
+    ['L'] = decode_defaults_level,
     ['G'] = decode_formed_partitions,
     ['M'] = decode_slots,
     ['t'] = decode_node_with_tls,

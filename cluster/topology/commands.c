@@ -34,15 +34,6 @@ void topo_cmd_form(struct buf *out, const uint8_t cluster_id[16], uint32_t total
     buf_put(out, salt, 4);
 }
 
-void topo_cmd_node_register(struct buf *out, uint32_t id, const uint8_t uuid[16], struct slice name, bool alone)
-{
-    buf_put_u8(out, TOPO_CMD_NODE_REGISTER);
-    buf_put_be32(out, id);
-    buf_put(out, uuid, 16);
-    buf_put_lslice(out, name);
-    buf_put_u8(out, alone);
-}
-
 static void put_named(struct buf *out, enum topo_command cmd, struct slice name)
 {
     buf_put_u8(out, (uint8_t)cmd);

@@ -15,8 +15,6 @@ unsigned topo_command_since(unsigned number);   /* the level that introduced it;
 
 /* A new cluster: the default vhost "/", user guest/guest with all permissions, the predeclared exchanges. ERR_EXISTS. */
 void topo_cmd_form(struct buf *out, const uint8_t cluster_id[16], uint32_t total_partitions, uint32_t level, const uint8_t salt[4]);
-/* As builds of level 1 wrote it; only replayed. */
-void topo_cmd_node_register(struct buf *out, uint32_t id, const uint8_t uuid[16], struct slice name, bool alone);
 
 /* A node starts: `n` gives id (0: new, answer: id), uuid, name, rack, level, unclean, endpoints. A uuid that is known keeps its id; ERR_MISMATCH: the id belongs to another uuid; ERR_LEVEL as an answer never comes (a node too
  * old stops). Raises the node's epoch; its exclusive queues of former epochs go, and, alone (a group of one), everything else that is not durable. Alone it is ACTIVE and keeps its leaderships; otherwise it is JOINING or

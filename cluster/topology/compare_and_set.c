@@ -83,11 +83,8 @@ static void describe(struct buf *out, const struct topology *v, enum topo_subjec
     }
 }
 
-static void put_guard(struct buf *out, const struct topology *v, enum topo_subject subject, struct slice key,
-                      struct slice was)
+static void put_guard(struct buf *out, enum topo_subject subject, struct slice key, struct slice was)
 {
-    if (v->level < topo_command_since(TOPO_CMD_GUARD))
-        return;
     buf_put_u8(out, TOPO_CMD_GUARD);
     buf_put_u8(out, (uint8_t)subject);
     buf_put_lslice(out, key);
@@ -101,7 +98,7 @@ void topo_cmd_guard(struct buf *out, const struct topology *v, enum topo_subject
     if (v == NULL)
         return;
     describe(&was, v, subject, key);
-    put_guard(out, v, subject, key, buf_slice(&was));
+    put_guard(out, subject, key, buf_slice(&was));
     buf_fini(&was);
 }
 
@@ -114,7 +111,7 @@ void topo_cmd_guard_leader(struct buf *out, const struct topology *v, uint32_t p
         return;
     be32_put(key, partition);
     be32_put(was, record->leader == node_id ? (uint32_t)record->epoch : 0); /* epochs begin at 1 */
-    put_guard(out, v, TOPO_OF_LEADERSHIP, slice_of(key, sizeof(key)), slice_of(was, sizeof(was)));
+    put_guard(out, TOPO_OF_LEADERSHIP, slice_of(key, sizeof(key)), slice_of(was, sizeof(was)));
 }
 
 struct slice topo_command_unguarded(struct slice command)

@@ -23,7 +23,7 @@ enum topo_subject {
 
 enum { TOPO_GUARD_TRIES = 32 }; /* attempts to rebuild a command */
 
-/* Appends a guard for the next appended command. Does nothing below level 6 or if `v` is NULL. */
+/* Appends a guard for the next appended command. Does nothing if `v` is NULL. */
 void topo_cmd_guard(struct buf *out, const struct topology *v, enum topo_subject subject, struct slice key);
 /* What TOPO_OF_SETTINGS compares: the sum of the digests of those settings, named without the prefix. */
 uint64_t topo_settings_digest(const struct topology *v, struct slice prefix);

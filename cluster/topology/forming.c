@@ -1,8 +1,8 @@
 /* An empty node: asks its seeds who they are, forms a cluster with them or joins the one they belong to (rule 22). form_plan.c decides; here is what it decides from and what follows.
  *
- * FORM_PROBE    request  uuid, be32 total_partitions, uvarint n, n x lslice seed, [u8 1: reserve the node]
+ * FORM_PROBE    request  uuid, be32 total_partitions, uvarint n, n x lslice seed, u8 1: reserve the node
  *               answer   uuid, u8 flags (1 member, 2 promised, 4 who asks was removed), cluster id, be32 total_partitions, lslice founders, uvarint n, n x lslice seed,
- *                        [uuid of the founder it is reserved for, lslice advertised address]. Builds before level 10 omit and ignore the bracketed fields
+ *                        uuid of the founder it is reserved for, lslice advertised address
  * FORM_COMMIT   request  cluster id, be32 total_partitions, lslice founders. Answer: empty, once it is on disk
  *
  * Founding. One node, the one with the lowest uuid, draws the cluster id. Every founder persists cluster id and founders (as the first entry of its Raft log) before it takes part, so a group can exist only of those that did.

@@ -9,6 +9,8 @@
 #include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/power_loss.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/upgrade.h"
+#include "log/effect.h"
 
 /* The old cluster kept issuing producer ids after the backup, and those producers may connect to the new
  * one. */
@@ -66,15 +68,17 @@ static bool is_transient(const struct topo_queue *q, const void *arg)
 
 void topo_from_backup(struct topo_state *s, struct identity *ret)
 {
+    uint32_t level = topo_awaits_upgrade(&s->v) ? EFFECT_LEVEL_MAX : s->v.level;
     /* Never reuse a node id of the old cluster. Queues identify gateway batches by node and epoch (rule 16,
      * forwarded publishes), and would treat those of a new node 1 as duplicates. */
     struct topo_node self = {.id = s->v.next_node_id,
                              .name = SLICE_LIT(""),
                              .rack = SLICE_LIT(""),
-                             .level = s->v.level,
+                             .level = level,
                              .state = TOPO_NODE_ACTIVE};
 
-    *ret = (struct identity){.level = s->v.level, .formed = true, .node_id = self.id};
+    s->v.level = level;
+    *ret = (struct identity){.level = level, .formed = true, .node_id = self.id};
     rand_secure(ret->cluster_id, sizeof(ret->cluster_id));
     rand_secure(ret->node_uuid, sizeof(ret->node_uuid));
     memcpy(s->v.cluster_id, ret->cluster_id, sizeof(ret->cluster_id));
@@ -87,6 +91,7 @@ void topo_from_backup(struct topo_state *s, struct identity *ret)
     topo_remove_queues(s, is_transient, NULL);
     topo_remove_transient_exchanges(s);
     topo_forget_link(s);
+    topo_migrate_defaults(s);
     topo_mark_parameters_restored(s);
     topo_state_clear_changes(s);
 }

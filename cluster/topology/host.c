@@ -222,7 +222,7 @@ static void note_level(struct topology_store *t)
 {
     int err;
 
-    if (t->state.v.level <= t->identity.level || t->failed < 0)
+    if (t->state.v.level < FEATURE_LEVEL_MIN || t->state.v.level <= t->identity.level || t->failed < 0)
         return;
     t->identity.level = t->state.v.level;
     if (t->o.bus != NULL)
@@ -481,13 +481,14 @@ static void compact(struct topology_store *t)
     struct buf b = {0};
     int err;
 
+    if (t->state.v.level < FEATURE_LEVEL_MIN)
+        return; /* the former build can still be put back, and might not read the snapshot */
     /* Encoding takes time in proportion to the topology, so a large one is written less often. */
     if (raft_store_snapshotting(t->disk) || t->applied < raft_commit(t->raft) ||
         raft_log_bytes_above(t->raft, t->snapshot_index) < MAX_OF(t->snapshot_bytes, (size_t)COMPACT_BYTES))
         return;
     t->snapshot_view = t->state.v;
-    if (t->state.v.level >= OUTCOMES_LEVEL)
-        outcomes_encode(t, &b);
+    outcomes_encode(t, &b);
     err = raft_store_snapshot_deferred(t->disk, t->applied, raft_term_at(t->raft, t->applied), raft_config_at(t->raft, t->applied), &b, encode_snapshot, t);
     if (err < 0)
         diag_error("the topology's snapshot cannot be written", "err=\"%s\"", err_text(err));

@@ -70,7 +70,7 @@ void topo_image_definitions(const struct topology *v, struct buf *out)
 
     buf_put_be64(&e.value, v->next_id);
     buf_put_be64(&e.value, (uint64_t)v->next_producer_id);
-    buf_put_be32(&e.value, v->formed_level);
+    buf_put_be32(&e.value, v->defaults_level);
     emit(&e, IMAGE_COUNTERS, SLICE_NONE);
     for (uint32_t i = 0; topo_partition_at(v, i) != NULL; i++)
         encode_partition(&e, topo_partition_at(v, i));

@@ -1,7 +1,7 @@
 /* An *image* is what a standby copies from its source's topology, as base/sorted_pairs.h. A key is a kind
  * followed by the object's key in its map. Objects have the encoding of topology snapshots (codec.c).
  *
- *   IMAGE_COUNTERS    no key          be64 next id | be64 next producer id | be32 level at formation
+ *   IMAGE_COUNTERS    no key          be64 next id | be64 next producer id | be32 defaults_level
  *   IMAGE_PARTITION   be32 index      be32 leader epoch | u8 use | u8 factor
  *   IMAGE_END         be32 partition | u8 log kind | be64 id | be32 index      struct link_end as varints
  *

@@ -14,6 +14,7 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/private.h"
 #include "cluster/topology/slot_map.h"
+#include "cluster/topology/upgrade.h"
 #include "log/effect.h"
 
 enum {
@@ -192,6 +193,10 @@ int members_open_alone(struct topology_store *t, char *why, size_t why_size)
         return t->failed < 0 ? t->failed : ERR_IO;
     if (t->state.v.total_partitions == 0)
         err = form_alone(t);
+    if (err == 0 && topo_awaits_upgrade(&t->state.v)) {
+        topo_cmd_upgrade(&b, EFFECT_LEVEL_MAX);
+        err = propose_now(t, &b);
+    }
     if (err == 0)
         err = starts_claim(t);
     if (err == 0) {
@@ -285,6 +290,8 @@ static void register_self(struct topology_store *t, uint64_t now_us)
     }
     if (raft_is_repairing(t->raft))
         return; /* the configuration that has come so far may name a former address */
+    if (topo_awaits_upgrade(&t->state.v))
+        return;
     /* The controller gives a new node its place first; until the log with it has come, there is nothing to register for. */
     if (topo_node_find(&t->state.v, t->identity.node_id) == NULL || starts_is_old_copy(t))
         return;
@@ -323,12 +330,11 @@ static void endpoints_done(struct topology_proposal *p)
     mutex_unlock(&t->lock);
 }
 
-/* They wait for the level, which may rise at any time. */
 static bool tls_endpoints_are_due(struct topology_store *t) REQUIRES(t->lock)
 {
     const struct topo_node *me = topo_node_find(&t->state.v, t->node_id);
 
-    if (me == NULL || me->epoch != t->node_epoch || t->state.v.level < topo_command_since(TOPO_CMD_NODE_TLS_ENDPOINTS))
+    if (me == NULL || me->epoch != t->node_epoch)
         return false;
     for (unsigned i = TOPO_PLAIN_LISTENERS; i < TOPO_LISTENERS; i++) {
         if (me->endpoints[i].port != t->endpoints[i].port || !slice_eq(me->endpoints[i].host, t->endpoints[i].host))
@@ -375,6 +381,23 @@ static void own_done(struct topology_proposal *p)
     t->reconcile_after_us = 0;
     if (p->err < 0)
         t->reconcile_after_us = clock_mono_us() + RECONCILE_US;
+}
+
+/* The first command in a cluster of an older release. Returns false until it is applied. */
+static bool complete_upgrade(struct topology_store *t)
+{
+    struct topology_proposal *p = &t->own_proposal;
+
+    if (!topo_awaits_upgrade(&t->state.v))
+        return true;
+    if (t->own_proposing)
+        return false;
+    bus_require_level(t->o.bus, EFFECT_LEVEL_MAX); /* another build would stop at the command */
+    *p = (struct topology_proposal){.done = own_done, .only_term = raft_current_term(t->raft)};
+    topo_cmd_upgrade(&p->command, EFFECT_LEVEL_MAX);
+    t->own_proposing = true;
+    topology_propose(t, p);
+    return false;
 }
 
 /* A new cluster: the command that forms it, then its founders in order of their ids, which the topology gives in the same order. */
@@ -547,7 +570,7 @@ static void lead(struct topology_store *t, uint64_t now_us)
     t->reconcile_after_us = now_us + RECONCILE_US;
     if (raft_config_decode(raft_config(t->raft), &members, &n) < 0)
         return;
-    if (complete_founding(t, members, n) && fence_who_forgot(t, now_us) && raft_config_index(t->raft) <= t->applied && addresses_are_known(t, members, n))
+    if (complete_upgrade(t) && complete_founding(t, members, n) && fence_who_forgot(t, now_us) && raft_config_index(t->raft) <= t->applied && addresses_are_known(t, members, n))
         plan_voters(t, members, n, now_us);
     mem_free(members);
 }

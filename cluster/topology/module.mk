@@ -24,3 +24,4 @@ libtopology_a_SOURCES += \
 libtopology_a_SOURCES += %D%/topic_move.c %D%/topic_move.h %D%/state_topic_move.c %D%/state_topic_move.h \
 	%D%/state_topic_move_link.c
 libtopology_a_SOURCES += %D%/tiered_topics.c %D%/tiered_topics.h
+libtopology_a_SOURCES += %D%/upgrade.c %D%/upgrade.h

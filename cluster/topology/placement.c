@@ -3,18 +3,16 @@
 #include "base/check.h"
 #include "cluster/topology/redis_stream_topic.h"
 
-void topo_cmd_add_placement(struct buf *out, const struct topology *v, const struct topo_placement *p)
+void topo_cmd_add_placement(struct buf *out, const struct topo_placement *p)
 {
-    if (v->level < PLACEMENT_LEVEL)
-        return;
     buf_put_u8(out, p->factor);
     buf_put_be32(out, p->dedicated_max);
     buf_put_lslice(out, p->lists);
 }
 
-void topo_cmd_add_locator(struct buf *out, const struct topology *v, enum topo_locator locator, uint32_t node)
+void topo_cmd_add_locator(struct buf *out, enum topo_locator locator, uint32_t node)
 {
-    if (v->level < PLACEMENT_LEVEL || locator == TOPO_LOCATOR_HASH)
+    if (locator == TOPO_LOCATOR_HASH)
         return;
     buf_put_u8(out, (uint8_t)locator);
     buf_put_be32(out, node);

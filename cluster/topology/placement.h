@@ -4,7 +4,7 @@
  * Replicas and leadership belong to partitions, so a topic that needs its own replica lists gets partitions
  * without Redis slots. Those are reused after the topic is deleted.
  *
- * From PLACEMENT_LEVEL on, a command may end with a request:
+ * A command may end with a request:
  *
  *   TOPIC_CREATE, TOPIC_PARTITIONS   u8 factor | be32 dedicated_max | lslice lists
  *   QUEUE_DECLARE, STREAM_DECLARE    u8 locator | be32 the client's node
@@ -40,11 +40,10 @@ struct topo_placement {
     struct slice lists;     /* a manual assignment: `factor` be32 nodes for each new topic partition */
 };
 
-/* Both append a request to the command in `out`, if the level of `v` has it. A topic command can then fail
+/* Both append a request to the command in `out`. A topic command can then fail
  * with ERR_LIMIT (too many partitions), ERR_AGAIN (no usable node yet) or ERR_INVALID (a bad list). */
-void topo_cmd_add_placement(struct buf *out, const struct topology *v, const struct topo_placement *p);
-void topo_cmd_add_locator(struct buf *out, const struct topology *v, enum topo_locator locator,
-                          uint32_t node);
+void topo_cmd_add_placement(struct buf *out, const struct topo_placement *p);
+void topo_cmd_add_locator(struct buf *out, enum topo_locator locator, uint32_t node);
 
 const char *topo_partition_use_name(const struct topo_partition *p);
 /* The replication factor of the topic's first partition; 0 if it is the cluster's. */

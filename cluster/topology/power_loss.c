@@ -6,8 +6,7 @@
 
 bool topo_replica_lost_power(const struct topology *v, const struct topo_node *n, uint32_t partition)
 {
-    return v->level < PENDING_POWER_LOSS_LEVEL ? n->unclean
-                                               : topo_marks_has(v, POWER_LOSS_SETTING, n->id, partition);
+    return topo_marks_has(v, POWER_LOSS_SETTING, n->id, partition);
 }
 
 static bool is_one_of_several(const struct topo_partition *p, uint32_t node)

@@ -11,7 +11,6 @@
 
 struct topo_state;
 
-/* Below PENDING_POWER_LOSS_LEVEL, this is the node's flag. */
 bool topo_replica_lost_power(const struct topology *v, const struct topo_node *n, uint32_t partition);
 
 /* Marks all replicas of a node that share their partition with another. */

@@ -27,6 +27,7 @@
 #include "base/rand.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/private.h"
+#include "cluster/topology/upgrade.h"
 #include "log/effect.h"
 
 enum {
@@ -185,13 +186,15 @@ static uint64_t next_seq(const struct topology_store *t)
 }
 
 /* A command above the level may not even be in the log: a build that does not know it stops there for good.
- * A node that is joining has seen no level yet, and every build that forms clusters knows level 2. */
+ * A node that is joining has seen no level yet. */
 static int check_proposal(const struct topology_store *t, struct slice command)
 {
-    uint32_t level = MAX_OF(t->state.v.level, 2u);
+    uint32_t level = MAX_OF(t->state.v.level, (uint32_t)FEATURE_LEVEL_MIN);
 
     if (command.len > RAFT_PROPOSAL_MAX - ENVELOPE_SIZE)
         return ERR_TOO_LARGE;
+    if (topo_awaits_upgrade(&t->state.v) && command.len != 0 && command.data[0] != TOPO_CMD_UPGRADE)
+        return ERR_NO_LEADER;
     if (level < EFFECT_LEVEL_MAX && topo_command_is_above(command, level))
         return ERR_UNSUPPORTED;
     return topo_command_check(command);
@@ -447,8 +450,6 @@ static void forward_one(struct topology_store *t, struct topology_proposal *p, u
 /* Those of another term than the present leader's are settled by that leader's first entry. */
 static void ask_again(struct topology_store *t, uint32_t leader)
 {
-    if (t->state.v.level < PROPOSAL_RETRY_LEVEL)
-        return; /* a later term tells, or the deadline comes */
     t->ask_again = false;
     for (struct topology_proposal *p = t->sent.head; p != NULL; p = p->next) {
         if (!p->unsure || p->term != t->term)

@@ -43,7 +43,7 @@ bool replacement_matches(const struct topology *v, const struct topo_node *forme
     bool same_name = joiner->name.len != 0 && slice_eq(former->name, joiner->name);
     struct address a;
 
-    if (v->level < NODE_REPLACEMENT_LEVEL || former->id >= joiner->id)
+    if (former->id >= joiner->id)
         return false;
     if (slice_eq(former_address, slice_str(address)))
         return same_name || (address_parse(address, &a) == 0 && address_host_is_name(a.host));

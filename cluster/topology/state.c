@@ -9,6 +9,7 @@
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
+#include "cluster/topology/upgrade.h"
 #include "log/effect.h"
 
 /* ---- retiring and changes ----------------------------------------------------------------------------------------- */
@@ -209,7 +210,7 @@ int topo_apply_form(struct topo_state *s, struct reader *r, struct topo_result *
     memcpy(s->v.cluster_id, cluster_id, 16);
     s->v.total_partitions = s->v.formed_partitions = partitions;
     s->v.level = level;
-    s->v.formed_level = level >= TOPO_FORMED_LEVEL_SINCE ? level : 0;
+    s->v.defaults_level = level >= TOPO_FORMED_LEVEL_SINCE ? level : 0;
     s->v.next_id = 1;
     s->v.next_node_id = 1;
     CHECK(topo_add_vhost(s, SLICE_LIT("/"), &id) == 0);
@@ -249,6 +250,7 @@ int topo_state_apply(struct topo_state *s, struct slice command, struct topo_res
     *ret = (struct topo_result){0};
     ret->err = topo_apply_command(s, &r, ret);
     topo_defaults_follow(s, first_change);
+    topo_migrate_defaults(s);
     s->v.index++;
     if (users != s->v.users.root || permissions != s->v.permissions.root || rules != s->v.rules.root)
         s->v.rights_index = s->v.index;

@@ -29,6 +29,58 @@ void topo_unlink_rule(struct topo_state *s, const struct topo_rule *r)
     buf_fini(&key);
 }
 
+static void put_deleted_user_key(struct buf *out, struct slice user)
+{
+    buf_put_str(out, "deleted_user.");
+    buf_put_slice(out, user);
+}
+
+enum user_deletion topo_user_deletion(const struct topology *v, struct slice user)
+{
+    const struct topo_config_item *item;
+    struct buf key = {0};
+
+    put_deleted_user_key(&key, user);
+    item = pmap_get(&v->configs, buf_slice(&key));
+    buf_fini(&key);
+    if (item == NULL)
+        return USER_NOT_DELETED;
+    return slice_eq(item->value, SLICE_LIT("unknown")) ? USER_DELETION_UNKNOWN : USER_DELETED;
+}
+
+void topo_set_user_deletion(struct topo_state *s, struct slice user, enum user_deletion deletion)
+{
+    struct buf key = {0};
+
+    put_deleted_user_key(&key, user);
+    if (deletion == USER_NOT_DELETED)
+        topo_retire_object(s, pmap_remove(&s->v.configs, buf_slice(&key), &s->retired.nodes));
+    else
+        topo_insert_config(s, &(struct topo_config_item){
+                                  buf_slice(&key), slice_str(deletion == USER_DELETED ? "true" : "unknown")});
+    buf_fini(&key);
+}
+
+static bool find_kafka_rule(const struct topo_rule *r, void *arg)
+{
+    bool *found = arg;
+
+    *found = rule_kinds[r->kind].face == FACE_KAFKA;
+    return !*found;
+}
+
+/* Once a principal's ACLs from before the upgrade are gone, any later ACL is a new grant. */
+static void forget_unknown_deletion(struct topo_state *s, struct slice user)
+{
+    bool has_rules = false;
+
+    if (topo_user_deletion(&s->v, user) != USER_DELETION_UNKNOWN)
+        return;
+    topo_each_rule_of(&s->v, user, find_kafka_rule, &has_rules);
+    if (!has_rules)
+        topo_set_user_deletion(s, user, USER_NOT_DELETED);
+}
+
 int topo_apply_rules_change(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
     uint32_t count = reader_be32(r);
@@ -56,6 +108,8 @@ int topo_apply_rules_change(struct topo_state *s, struct reader *r, struct topo_
 
         rule_read(&again, &rule);
         (add ? topo_insert_rule : topo_unlink_rule)(s, &rule);
+        if (!add)
+            forget_unknown_deletion(s, rule.user);
         of_redis |= rule_kinds[rule.kind].face == FACE_REDIS;
     }
     /* Subscribers must be rechecked now; other clients see the change on their next request. */
@@ -85,34 +139,14 @@ static bool remove_if_orphaned(const struct topo_rule *r, void *arg)
     return true;
 }
 
-static void put_deleted_user_key(struct buf *out, struct slice user)
-{
-    buf_put_str(out, "deleted_user.");
-    buf_put_slice(out, user);
-}
-
-bool topo_user_left_rules(const struct topology *v, struct slice user)
-{
-    struct buf key = {0};
-    bool found;
-
-    put_deleted_user_key(&key, user);
-    found = pmap_get(&v->configs, buf_slice(&key)) != NULL;
-    buf_fini(&key);
-    return found;
-}
-
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost)
 {
     const struct topology before = s->v; /* retired objects stay readable */
     struct removal removal = {s, user, vhost, false};
-    struct buf key = {0};
 
     topo_each_rule_of(&before, user, remove_if_orphaned, &removal);
     if (!removal.leaves_rules || s->v.level < DELETED_USERS_LEVEL)
         return;
     /* Otherwise the user's certificate would log in again, as a principal that has only ACLs. */
-    put_deleted_user_key(&key, user);
-    topo_insert_config(s, &(struct topo_config_item){.name = buf_slice(&key), .value = SLICE_LIT("true")});
-    buf_fini(&key);
+    topo_set_user_deletion(s, user, USER_DELETED);
 }

@@ -20,6 +20,7 @@ bool topo_standby_accepts(enum topo_command command, struct reader fields)
         return topo_setting_is_local(reader_lslice(&fields));
     case TOPO_CMD_GUARD: /* the guarded command is checked next */
     case TOPO_CMD_LINK_UPDATE:
+    case TOPO_CMD_UPGRADE:
     case TOPO_CMD_PARTITION_CHANGE:
     case TOPO_CMD_PARTITION_INSYNC:
     case TOPO_CMD_PARTITION_DAMAGED:

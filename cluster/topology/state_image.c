@@ -90,11 +90,11 @@ static void set_counters(struct topology *v, struct reader *r)
 {
     uint64_t next_id = reader_be64(r);
     int64_t next_producer_id = (int64_t)reader_be64(r);
-    uint32_t formed_level = reader_be32(r);
+    uint32_t defaults_level = reader_be32(r);
 
     v->next_id = MAX_OF(v->next_id, next_id);
     v->next_producer_id = MAX_OF(v->next_producer_id, next_producer_id);
-    v->formed_level = MIN_OF(formed_level, v->level);
+    v->defaults_level = MIN_OF(defaults_level, v->level);
 }
 
 /* A new partition starts on the nodes of an old one, and the controller then balances it. A partition that

@@ -138,7 +138,7 @@ int topo_read_node(struct reader *r, struct topo_node *n)
 /* An older build has formed the cluster, and may not have entered yet. It could not follow a higher level. */
 static bool awaits_founders(const struct topo_state *s, const struct topo_node *n)
 {
-    return n->level >= EFFECTIVE_SETTINGS_LEVEL && n->epoch == 1 && s->v.level > LEVEL_OF_OLD_BUILDS && s->v.partitions == NULL;
+    return n->level >= AWAITS_FOUNDERS_LEVEL && n->epoch == 1 && s->v.level > LEVEL_OF_OLD_BUILDS && s->v.partitions == NULL;
 }
 
 int topo_apply_node_enter(struct topo_state *s, struct reader *r, struct topo_result *ret)

@@ -2,6 +2,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_STATE_PRIVATE_H
 #define GM_CLUSTER_TOPOLOGY_STATE_PRIVATE_H
 
+#include "cluster/topology/acl/rule.h"
 #include "cluster/topology/image.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -46,6 +47,7 @@ void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool a
 /* state_acl.c */
 /* The rules that go with a user or, user.data NULL, with a virtual host. */
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost);
+void topo_set_user_deletion(struct topo_state *s, struct slice user, enum user_deletion deletion);
 
 /* state_parameter.c */
 void topo_parameter_free(struct topo_parameter *p);

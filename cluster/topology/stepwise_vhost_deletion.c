@@ -48,8 +48,7 @@ struct topology_proposal *vhost_deletion_next_step(struct topology_store *t, str
     struct deletion_step *step;
     struct buf ids = {0};
 
-    if (vhost == NULL || vhost->queue_count <= AT_ONCE_MAX || t->o.bus == NULL || p->steps_left == 0 ||
-        v->level < topo_command_since(TOPO_CMD_QUEUES_DELETE))
+    if (vhost == NULL || vhost->queue_count <= AT_ONCE_MAX || t->o.bus == NULL || p->steps_left == 0)
         return p;
     p->steps_left = MIN_OF(p->steps_left, (uint32_t)(vhost->queue_count / QUEUES_PER_STEP)) - 1;
     topo_each_queue(v, vhost->name, add_id, &ids);

@@ -258,7 +258,7 @@ struct topology {
     uint64_t index; /* of the last applied command: the view's version */
     uint8_t cluster_id[16];
     uint32_t level;            /* feature level, rule 10 */
-    uint32_t formed_level;     /* the level at which the cluster was formed, which selects its defaults; 0: below TOPO_FORMED_LEVEL_SINCE */
+    uint32_t defaults_level;   /* the level at formation (0: below TOPO_FORMED_LEVEL_SINCE), until upgrade.h has stored its defaults */
     uint32_t total_partitions; /* all partitions; never decreases */
     uint32_t formed_partitions; /* their number at formation: the modulus of every placement by hash */
     struct topo_slots *slots;   /* slot_map.h; NULL: cluster.total_partitions was never raised */

@@ -69,13 +69,11 @@ struct slice amqp_effective_arguments(const struct policies *p, struct slice dec
     return buf_slice(space);
 }
 
-static bool quorum_queues_are_synced(const struct topology *v)
-{
-    struct slice level = topo_config(v, "amqp.quorum_queue_ack");
+static bool requeues_in_published_order; /* atomic */
 
-    if (slice_eq(level, SLICE_LIT("quorum")))
-        return false;
-    return slice_eq(level, SLICE_LIT("synced")) || v->formed_level >= ACK_SYNCED_LEVEL;
+bool amqp_set_published_requeue_order(bool published)
+{
+    return __atomic_exchange_n(&requeues_in_published_order, published, __ATOMIC_RELAXED) != published;
 }
 
 /* The argument comes last, so a policy or a declaration overrides it. */
@@ -96,9 +94,9 @@ struct topo_queue amqp_queue_effective(const struct topology *v, const struct to
     effective.args = amqp_effective_arguments(&p, q->args, space);
     if (!amqp_queue_is_quorum(q))
         return effective;
-    if (quorum_queues_are_synced(v))
+    if (!slice_eq(topo_config(v, "amqp.quorum_queue_ack"), SLICE_LIT("quorum")))
         add_default(&effective, "x-ack-level", "synced", space);
-    if (v->formed_level >= REQUEUE_ORDER_LEVEL)
+    if (!__atomic_load_n(&requeues_in_published_order, __ATOMIC_RELAXED))
         add_default(&effective, "x-requeue-order", "requeued", space);
     return effective;
 }

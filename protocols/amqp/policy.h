@@ -12,6 +12,8 @@ struct policies amqp_exchange_policies(const struct topology *v, const struct to
 /* Returns a table that has the policy keys as arguments ("message-ttl" as "x-message-ttl"). It is either
  * `declared` or stored in `space`, which must start empty and is freed by the caller. */
 struct slice amqp_effective_arguments(const struct policies *p, struct slice declared, struct buf *space);
+/* Sets amqp.quorum_requeue_order for amqp_queue_effective. Returns whether it changed. Any thread. */
+bool amqp_set_published_requeue_order(bool published);
 /* Returns a copy of the queue with its effective arguments. */
 struct topo_queue amqp_queue_effective(const struct topology *v, const struct topo_queue *q,
                                        struct buf *space);

@@ -169,11 +169,8 @@ static int too_many(struct amqp_channel *ch, struct slice name)
 static bool replicates_non_durable(struct amqp_session *s)
 {
     const struct topology *v = amqp_session_view(s);
-    uint8_t mode = AMQP_LIMIT(s, non_durable_queues);
 
-    if (mode == AMQP_NON_DURABLE_MEMORY || topo_effective_factor(v, v->replication_factor) == 1)
-        return false;
-    return (mode == AMQP_NON_DURABLE_AUTO ? v->formed_level : v->level) >= REPLICATED_TRANSIENT_LEVEL;
+    return AMQP_LIMIT(s, non_durable_queues) != AMQP_NON_DURABLE_MEMORY && topo_effective_factor(v, v->replication_factor) != 1;
 }
 
 static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
@@ -450,8 +447,8 @@ int amqp_on_queue_delete(struct amqp_channel *ch, const struct amqp_queue_delete
     if (err == ERR_PARKED)
         return AMQP_AGAIN;
     if ((remote || amqp_is_role_error(s->aw, err)) && (m->if_unused || m->if_empty || !m->nowait || has_dead_letters(s, tq))) {
-        bool ok, content = m->if_empty && amqp_session_view(s)->level >= QUEUE_CONTENT_LEVEL;
-        int r = ask_remote(ch, tq, content ? FORWARD_CONTENT : FORWARD_COUNTS, &ready, &consumers, &ok);
+        bool ok;
+        int r = ask_remote(ch, tq, m->if_empty ? FORWARD_CONTENT : FORWARD_COUNTS, &ready, &consumers, &ok);
 
         if (!ok)
             return r;

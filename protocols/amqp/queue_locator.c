@@ -29,6 +29,6 @@ void amqp_add_queue_locator(struct amqp_session *s, const struct topo_queue *q, 
 
     if (!read_locator(effective, "x-queue-leader-locator", &locator))
         (void)read_locator(effective, "x-queue-master-locator", &locator);
-    topo_cmd_add_locator(command, v, locator, topology_node_id(s->front->o.topology));
+    topo_cmd_add_locator(command, locator, topology_node_id(s->front->o.topology));
     buf_fini(&space);
 }

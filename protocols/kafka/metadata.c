@@ -30,7 +30,7 @@ static void create_topic(struct kafka_session *s, struct auto_create **all, stru
 
         rand_secure(topic.uuid, sizeof(topic.uuid));
         topo_cmd_topic_create(&command, &topic);
-        topo_cmd_add_placement(&command, kafka_view(s), &placement);
+        topo_cmd_add_placement(&command, &placement);
     }
     kafka_auto_create(s, all, buf_slice(&command));
     buf_fini(&command);

@@ -191,7 +191,7 @@ static void create_one(struct kafka_session *s, struct kafka_admin_item *item, s
         rand_secure(t->uuid, sizeof(t->uuid));
         memcpy(item->uuid, t->uuid, sizeof(t->uuid));
         topo_cmd_topic_create(&item->proposal.command, t);
-        topo_cmd_add_placement(&item->proposal.command, kafka_view(s), &placement);
+        topo_cmd_add_placement(&item->proposal.command, &placement);
     }
 }
 
@@ -395,7 +395,7 @@ static void grow_one(struct kafka_session *s, struct kafka_admin_item *item, str
     if (item->code != 0 || validate_only)
         return;
     topo_cmd_topic_partitions(&item->proposal.command, name, (uint32_t)count);
-    topo_cmd_add_placement(&item->proposal.command, kafka_view(s), &placement);
+    topo_cmd_add_placement(&item->proposal.command, &placement);
     kafka_admin_propose(item->all, item);
 }
 

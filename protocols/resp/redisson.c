@@ -14,21 +14,17 @@ enum {
     STAGGER_PERIOD_MS = 10000, /* two topology scans */
 };
 
-static bool may_apply_to(const struct session *s, const struct topology *v)
+static bool may_apply_to(const struct session *s)
 {
     const struct config *c = s->w->front->o.config;
 
-    if (c == NULL || s->lib_name != NULL)
-        return false;
-    if (c->resp_redisson_workarounds == WORKAROUNDS_AUTO)
-        return v->formed_level >= REDISSON_LEVEL;
-    return c->resp_redisson_workarounds == WORKAROUNDS_YES;
+    return c != NULL && s->lib_name == NULL && c->resp_redisson_workarounds != WORKAROUNDS_NO;
 }
 
 /* Redisson sends no library name and begins every connection with PING. */
-static bool applies_to(const struct session *s, const struct topology *v)
+static bool applies_to(const struct session *s)
 {
-    return s->pinged && may_apply_to(s, v);
+    return s->pinged && may_apply_to(s);
 }
 
 /* The preferred leader, if the controller is about to hand over to it (place_leader in plan.c). */
@@ -45,7 +41,7 @@ static uint32_t next_leader(const struct topology *v, const struct topo_partitio
 uint32_t redisson_listed_leader(const struct session *s, const struct topology *v,
                                 const struct topo_partition *p)
 {
-    return applies_to(s, v) ? next_leader(v, p) : p->leader;
+    return applies_to(s) ? next_leader(v, p) : p->leader;
 }
 
 /* Grows when the node may have gained slots. It depends only on the topology, so all nodes agree.
@@ -75,7 +71,7 @@ void redisson_append_alias(const struct session *s, const struct topology *v, ui
     uint32_t generation;
 
     /* An alias would not match the address in a certificate. */
-    if (!applies_to(s, v) || conn_is_tls(s->c) || inet_pton(AF_INET, host, octets) != 1)
+    if (!applies_to(s) || conn_is_tls(s->c) || inet_pton(AF_INET, host, octets) != 1)
         return;
     generation = generation_of(v, node);
     for (size_t i = 0; i < ARRAY_LEN(octets); i++) {
@@ -109,7 +105,7 @@ bool redisson_delay_first_ping(struct exec *x)
         return false;
     v = topology_view(f->o.topology);
     node = topology_node_id(f->o.topology);
-    if (may_apply_to(x->s, v) &&
+    if (may_apply_to(x->s) &&
         alias_changed_recently(f, generation_of(v, node), worker_now_us(x->w->worker)))
         delay_ms = (node - 1) % STAGGER_STEPS * STAGGER_STEP_MS;
     return cluster_delay(x, delay_ms);

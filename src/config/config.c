@@ -44,7 +44,7 @@ void config_set_source(struct config *cfg, unsigned index, enum source_kind kind
 
     mem_free(s->file);
     mem_free(s->note);
-    *s = (struct config_source){.kind = kind, .line = line, .file = file == NULL ? NULL : mem_strdup(file)};
+    *s = (struct config_source){.kind = kind, .line = line, .file = file == NULL ? NULL : mem_strdup(file), .stored = s->stored};
 }
 
 void config_set_note(struct config *cfg, unsigned index, struct slice note)
@@ -462,7 +462,7 @@ void config_notes(const struct config *cfg, struct buf *out)
     note_values(cfg, out);
     environment_notes(out);
     for (unsigned i = 0; i < option_count; i++) {
-        if (!options[i].cluster_only || cfg->sources[i].kind == SOURCE_DEFAULT || cfg->sources[i].kind == SOURCE_DERIVED ||
+        if (!options[i].cluster_only || cfg->sources[i].kind == SOURCE_DEFAULT || cfg->sources[i].kind == SOURCE_DERIVED || cfg->sources[i].kind == SOURCE_UPGRADE ||
             cfg->cluster_seeds.count > 0)
             continue;
         if (config_is_default(cfg, i))
@@ -570,7 +570,7 @@ int config_get(const struct config *cfg, const char *name, struct buf *out)
 
 static void print_source(const struct config_source *s, struct buf *out)
 {
-    static const char *const words[] = {[SOURCE_DEFAULT] = "default", [SOURCE_COMMAND_LINE] = "command line", [SOURCE_SEEDS] = "cluster.seeds", [SOURCE_RUNTIME] = "runtime", [SOURCE_DERIVED] = "derived"};
+    static const char *const words[] = {[SOURCE_DEFAULT] = "default", [SOURCE_COMMAND_LINE] = "command line", [SOURCE_SEEDS] = "cluster.seeds", [SOURCE_RUNTIME] = "runtime", [SOURCE_DERIVED] = "derived", [SOURCE_UPGRADE] = "upgrade"};
 
     if (s->kind == SOURCE_FILE)
         buf_printf(out, "%s:%u", s->file, s->line);
@@ -677,6 +677,51 @@ static int share(struct config *cfg, const struct option *o, const union value *
     return err;
 }
 
+/* A stored default replaces an unset or automatic value. Returns the source of the resulting value. */
+static enum source_kind apply_stored_default(const struct config *cfg, unsigned index, enum source_kind kind, union value *v)
+{
+    const struct option *o = &options[index];
+    bool automatic = o->type == OPT_ENUM ? v->i == 0 : v->i == -1; /* "auto" is the first word */
+
+    if (!cfg->sources[index].stored.exists || (kind != SOURCE_DEFAULT && !automatic))
+        return kind;
+    v->i = cfg->sources[index].stored.value;
+    return SOURCE_UPGRADE;
+}
+
+void config_set_stored_default(struct config *cfg, const char *name, struct slice value)
+{
+    int index = option_find(name);
+    char *text = mem_strdup_slice(value);
+    struct stored_default stored = {0};
+    union value parsed, v;
+    struct config_source *s;
+    enum source_kind kind;
+    struct buf why = {0};
+
+    CHECK(index >= 0 && !options[index].shared);
+    s = &cfg->sources[index];
+    if (value.data != NULL && value_parse(&options[index], text, &parsed, &why) == 0)
+        stored = (struct stored_default){true, parsed.i};
+    mem_free(text);
+    if (stored.exists != s->stored.exists || stored.value != s->stored.value) {
+        mutex_lock(&apply_lock);
+        mutex_lock(&change_lock);
+        s->stored = stored;
+        v = value_load(&options[index], cfg);
+        if (s->kind == SOURCE_UPGRADE)
+            CHECK(value_parse(&options[index], options[index].def, &v, &why) == 0);
+        kind = apply_stored_default(cfg, (unsigned)index, s->kind == SOURCE_UPGRADE ? SOURCE_DEFAULT : s->kind, &v);
+        value_store(&options[index], cfg, v);
+        if (kind != s->kind)
+            config_set_source(cfg, (unsigned)index, kind, NULL, 0);
+        mutex_unlock(&change_lock);
+        tell_change(cfg);
+        mutex_unlock(&apply_lock);
+    }
+    buf_fini(&why);
+}
+
 int config_set(struct config *cfg, const char *name, const char *value, struct buf *errors)
 {
     return config_set_awaited(cfg, name, value, NULL, errors);
@@ -709,8 +754,8 @@ int config_set_awaited(struct config *cfg, const char *name, const char *value, 
     } else if (err == 0) {
         mutex_lock(&apply_lock);
         mutex_lock(&change_lock);
+        config_set_source(cfg, (unsigned)index, apply_stored_default(cfg, (unsigned)index, SOURCE_RUNTIME, &v), NULL, 0);
         value_store(&options[index], cfg, v);
-        config_set_source(cfg, (unsigned)index, SOURCE_RUNTIME, NULL, 0);
         mutex_unlock(&change_lock);
         tell_change(cfg);
         mutex_unlock(&apply_lock);
@@ -837,6 +882,7 @@ void config_reload(struct config *cfg, const struct config *next, struct buf *re
         const struct option *o = &options[i];
         union value was = value_load(o, cfg), is = value_load(o, next);
         const struct config_source *s = &next->sources[i];
+        enum source_kind kind = apply_stored_default(cfg, i, s->kind, &is);
 
         if (value_equal(o, &was, &is) || cfg->sources[i].shared)
             continue;
@@ -849,7 +895,7 @@ void config_reload(struct config *cfg, const struct config *next, struct buf *re
         if (o->reloadable) {
             /* reloadable options are numbers: nothing is shared between the two */
             value_store(o, cfg, is);
-            config_set_source(cfg, i, s->kind, s->file, s->line);
+            config_set_source(cfg, i, kind, s->file, s->line);
             buf_put_u8(report, '\n');
         } else if (strcmp(o->full, "cluster.total_partitions") == 0) {
             buf_put_str(report, " (ignored: only gomsgctl config set raises it)\n");

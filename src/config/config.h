@@ -15,6 +15,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/slice.h"
 
 struct config_list {
     char **items; /* owned, NULL when empty */
@@ -30,6 +31,8 @@ enum config_log_fsync { CONFIG_FSYNC_INTERVAL, CONFIG_FSYNC_ALWAYS, CONFIG_FSYNC
 enum config_client_certificates { CONFIG_CLIENT_CERTIFICATES_NONE, CONFIG_CLIENT_CERTIFICATES_OPTIONAL, CONFIG_CLIENT_CERTIFICATES_REQUIRED };
 enum config_tls_version { CONFIG_TLS_1_2, CONFIG_TLS_1_3 };
 enum config_bus_tls { CONFIG_BUS_TLS_OFF, CONFIG_BUS_TLS_OPTIONAL, CONFIG_BUS_TLS_REQUIRED };
+enum config_requeue_order { CONFIG_REQUEUE_AUTO, CONFIG_REQUEUE_REQUEUED, CONFIG_REQUEUE_PUBLISHED };
+enum config_rebalance_by { CONFIG_REBALANCE_AUTO, CONFIG_REBALANCE_COUNT, CONFIG_REBALANCE_LOAD };
 enum config_guest { CONFIG_GUEST_LOCAL, CONFIG_GUEST_OPEN };
 
 #define CONFIG_FIELD_BOOL(s, n) int64_t s##_##n;
@@ -128,13 +131,16 @@ int config_get(const struct config *cfg, const char *name, struct buf *out);
 bool config_is_set(const struct config *cfg, const char *name);
 /* Whether config_set proposes the option to the cluster; false for an unknown name. */
 bool config_is_shared(const struct config *cfg, const char *name);
-/* Where it came from: "default", "FILE:LINE", "environment VARIABLE", "derived", "command line", "runtime", "cluster". */
+/* Where it came from: "default", "FILE:LINE", "environment VARIABLE", "derived", "command line", "runtime", "cluster", "upgrade". */
 int config_get_source(const struct config *cfg, const char *name, struct buf *out);
 /* Any thread. ERR_NOT_FOUND, ERR_INVALID, ERR_READ_ONLY (needs a restart) with one line in errors. */
 int config_set(struct config *cfg, const char *name, const char *value, struct buf *errors);
 /* The same; a proposal that is still unanswered on return is added to `waiter`, unless that is NULL. */
 int config_set_awaited(struct config *cfg, const char *name, const char *value, struct config_waiter *waiter,
                        struct buf *errors);
+/* Sets the default that an upgrade stored for a numeric node option; SLICE_NONE removes it. It applies while the
+ * option is unset or automatic (auto, -1). One thread at a time. */
+void config_set_stored_default(struct config *cfg, const char *name, struct slice value);
 /* SIGHUP: takes over what `next` has for reloadable options; one line a change in `report`, also for those
  * that wait for a restart. Any thread; `next` stays the caller's. */
 void config_reload(struct config *cfg, const struct config *next, struct buf *report);

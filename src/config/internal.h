@@ -39,7 +39,12 @@ extern const unsigned option_count;
 
 enum { CONFIG_ERRORS_MAX = 20, CONFIG_FILE_MAX = 1 << 20 };
 
-enum source_kind { SOURCE_DEFAULT, SOURCE_FILE, SOURCE_COMMAND_LINE, SOURCE_RUNTIME, SOURCE_ENVIRONMENT, SOURCE_DERIVED, SOURCE_SEEDS /* default_listen.c */ };
+enum source_kind { SOURCE_DEFAULT, SOURCE_FILE, SOURCE_COMMAND_LINE, SOURCE_RUNTIME, SOURCE_ENVIRONMENT, SOURCE_DERIVED, SOURCE_SEEDS /* default_listen.c */, SOURCE_UPGRADE };
+
+struct stored_default {
+    bool exists;
+    int64_t value;
+};
 
 struct config_source {
     enum source_kind kind;
@@ -47,6 +52,7 @@ struct config_source {
     char *file; /* owned; for SOURCE_ENVIRONMENT, the variable's name */
     char *note; /* owned; value_parse's warning, or NULL */
     bool loaded_default; /* it was loaded with its default, which a file may spell out */
+    struct stored_default stored; /* config_set_stored_default */
     bool shared; /* the cluster's value is in force, */
     int64_t own; /* and this is the node's own; kind, line and file are its */
 };

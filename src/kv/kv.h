@@ -21,7 +21,7 @@ struct kv;
 struct kv_entry;
 
 #define KV_DATABASES 256     /* the maximum of resp.databases */
-#define KV_DATABASES_BASE 16 /* the maximum below DATABASES_LEVEL */
+#define KV_DATABASES_BASE 16 /* the usual number, and the maximum in data from before level 9 */
 #define KV_DB_INTERNAL 256   /* groups, offsets: not reachable from RESP; see effect_convert_db */
 #define KV_OUTBOX_PREFIX "outbox:" /* of the keys there that Redis clients fill; their memory is counted apart */
 
@@ -88,9 +88,6 @@ struct kv_options {
     /* A replica has applied a change with this keyspace event (replica_events.h). As the others. */
     void (*replicated)(void *arg, uint32_t db, struct slice key, char class_letter, struct slice event);
     void *replicated_arg;
-    /* The feature level that effects are written at (rule 10); under the lock. NULL: the newest. */
-    uint32_t (*level)(void *arg);
-    void *level_arg;
 };
 struct kv *kv_new(const struct kv_options *options); /* NULL: defaults */
 void kv_free(struct kv *kv);

@@ -272,7 +272,7 @@ int kv_list_remove(struct kv_ctx *c, struct slice key, int64_t count, struct sli
         return 0;
     }
     side = list_tail(l) - m.first <= m.last - list_head(l) ? KV_TAIL : KV_HEAD;
-    if (kv_may_log_move(c, EFFECT_KV_LIST_REMOVE, key))
+    if (kv_may_log_move(c, key))
         err = remove_by_position(c, &r, side, &m, room);
     else
         err = rewrite_side(c, &r, side, side == KV_TAIL ? m.first : m.last + 1, &m, NULL, room);
@@ -307,7 +307,7 @@ int kv_list_insert(struct kv_ctx *c, struct slice key, bool before, struct slice
         return 0;
     at_index = before ? m.first : m.first + 1;
     side = list_tail(l) - at_index <= at_index - list_head(l) ? KV_TAIL : KV_HEAD;
-    if (kv_may_log_move(c, EFFECT_KV_LIST_INSERT, key))
+    if (kv_may_log_move(c, key))
         err = insert_by_position(c, &r, side, at_index, value, room);
     else
         err = rewrite_side(c, &r, side, at_index, NULL, &value, room);

@@ -7,11 +7,9 @@ enum { BATCH_BYTES_WITH_EVENTS_MAX = 256 << 20 };
 
 void kv_log_event(const struct kv_ctx *c, struct slice key, char class_letter, const char *event)
 {
-    const struct kv_options *o = &c->kv->o;
     struct slice parts[] = {slice_of(&class_letter, 1), slice_str(event)};
 
-    if ((o->level == NULL || o->level(o->level_arg) >= effect_kind_since(EFFECT_KEY_EVENT)) &&
-        c->db < KV_DATABASES && c->fx->batch->bytes.len + key.len < BATCH_BYTES_WITH_EVENTS_MAX)
+    if (c->db < KV_DATABASES && c->fx->batch->bytes.len + key.len < BATCH_BYTES_WITH_EVENTS_MAX)
         effect_add_parts(c->fx, EFFECT_KEY_EVENT, c->db, key, parts, ARRAY_LEN(parts));
 }
 

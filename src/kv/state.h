@@ -145,12 +145,10 @@ static inline void kv_value_room(struct kv_ctx *c, enum effect_kind kind, struct
     }
 }
 
-/* Whether a change of the key may be logged as `kind`, which moves data without carrying it. Change capture derives its records from effects and needs the data. */
-static inline bool kv_may_log_move(const struct kv_ctx *c, enum effect_kind kind, struct slice key)
+/* Whether a change of the key may be logged as an effect that moves data without carrying it. Change capture derives its records from effects and needs the data. */
+static inline bool kv_may_log_move(const struct kv_ctx *c, struct slice key)
 {
-    const struct kv_options *o = &c->kv->o;
-
-    return (o->level == NULL || o->level(o->level_arg) >= effect_kind_since(kind)) && !kv_tap_wants(c->kv, c->db, key);
+    return !kv_tap_wants(c->kv, c->db, key);
 }
 
 /* ---- look-up: kv.c -------------------------------------------------------------------------------------------------- */

@@ -280,12 +280,6 @@ static void add_round(struct log_commit *c, const struct log *l, int64_t end)
         c->round = MAX_OF(c->round, sync_round_for_log(l));
 }
 
-/* In a mixed-version cluster, ack level synced is the high watermark and the leader's fsync. */
-static bool followers_fsync(const struct log *l)
-{
-    return log_store_level(l->store) >= ACK_SYNCED_LEVEL;
-}
-
 static void add(struct log_commit *c, struct log *l, int64_t end, bool synced)
 {
     bool replicated = ALOAD(&l->replicated);
@@ -295,7 +289,7 @@ static void add(struct log_commit *c, struct log *l, int64_t end, bool synced)
         return;
     c->store = l->store;
     if (replicated)
-        add_wait(c, l, end, synced && followers_fsync(l));
+        add_wait(c, l, end, synced);
     if (replicated && synced)
         synced_want(l, end);
     if (synced || (!replicated && store_fsync(l->store) != LOG_FSYNC_NEVER))
@@ -331,7 +325,7 @@ int64_t log_synced(const struct log *l)
 {
     if (!ALOAD(&l->replicated))
         return l->memory ? ALOAD(&l->end) : ALOAD(&l->durable);
-    return followers_fsync(l) ? ALOAD(&l->synced) : MIN_OF(ALOAD(&l->hw), ALOAD(&l->durable));
+    return ALOAD(&l->synced);
 }
 
 bool log_committed(const struct log *l, int64_t end)

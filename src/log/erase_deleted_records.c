@@ -91,7 +91,7 @@ static int erase(struct pass *p, struct cleaning *c)
     if (first->bytes == 0 || (first->next > p->start && !is_due(p, c)))
         return 0;
     if (first->next > p->start && pass_may_rewrite(p, first))
-        return log_store_level(p->log->store) < LOG_CLEAN_LEVEL ? 0 : rewrite_first(p, c);
+        return rewrite_first(p, c);
     err = first->flags & SEG_SEALED ? 0 : pass_seal(p, first);
     log_drop_passed(p->log);
     return err == 0 && first->next > p->start ? ERR_BUSY : err;

@@ -60,11 +60,6 @@ void journal_unlock(struct journal *j)
     mutex_unlock(&j->mutex);
 }
 
-static bool has_two_files(const struct log_store *s)
-{
-    return ALOADX(&s->level) >= TWO_JOURNALS_LEVEL;
-}
-
 static void put_zeros(struct buf *b, size_t n)
 {
     memset(buf_reserve(b, n), 0, n);
@@ -128,7 +123,7 @@ bool journal_begin(struct log_store *s)
 {
     struct journal *j = &s->journal;
 
-    if (ALOADX(&s->level) < COMMIT_JOURNAL_LEVEL || !ALOADX(&s->may_grow) || j->needs_checkpoint)
+    if (s->opt.without_journal || !ALOADX(&s->may_grow) || j->needs_checkpoint)
         return false;
     buf_clear(&j->record);
     put_zeros(&j->record, JOURNAL_RECORD_HEADER_BYTES);
@@ -189,7 +184,7 @@ static int append_record(struct log_store *s, struct journal_file *f)
     int err;
 
     CHECK(!s->journal.needs_checkpoint && sync_set_count(&f->paths) != 0);
-    if (f->pos + record->len > (uint64_t)(has_two_files(s) ? STEPS_MAX : RETIRE_STEPS) * s->opt.ledger_ahead)
+    if (f->pos + record->len > (uint64_t)STEPS_MAX * s->opt.ledger_ahead)
         return ERR_NOSPACE;
     err = f->fd < 0 ? start_generation(s, f) : 0;
     if (err != 0)
@@ -298,7 +293,7 @@ bool journal_retire(struct log_store *s)
     struct journal_file empty = j->retired;
     struct job *job;
 
-    if (!has_two_files(s) || j->needs_checkpoint)
+    if (j->needs_checkpoint)
         return false;
     if (sync_set_count(&j->retired.paths) != 0 || journal_is_empty(j))
         return true;
@@ -393,7 +388,7 @@ int journal_revoke(struct log_store *s, const char *path)
     struct sync_set one = {0};
     int err;
 
-    if (!has_two_files(s) || j->needs_checkpoint || journal_is_empty(j))
+    if (j->needs_checkpoint || journal_is_empty(j))
         return journal_checkpoint(s);
     sync_set_add(&one, path);
     err = flush_paths(s, &one);

@@ -11,7 +11,6 @@
  * Replay overwrites blindly. A checkpoint of both files therefore precedes a truncation below the sync mark
  * or a compaction (both write to the manifest directly). Before a file is replaced, it is enough to fsync
  * that file and to *revoke* its path: a write without bytes cancels the earlier writes in its journal file.
- * Below TWO_JOURNALS_LEVEL, there is one file and no revocation.
  *
  *   header   one sector; twice: "GMJOURN1", generation be64, CRC32C be32;
  *            then a size that the file has durably reached be64, its CRC32C be32 (optional)

@@ -46,11 +46,6 @@
 
 enum { L_HEAD = 1, L_LOG, L_NAME, L_MARK, L_SEAL, L_DROP, L_START, L_DELETE, L_CUT, L_EPOCHS, L_HW, L_SENDER, L_KINDS };
 
-static unsigned ledger_version(const struct log_store *s)
-{
-    return __atomic_load_n(&s->level, __ATOMIC_RELAXED) < 2 ? 1 : LEDGER_VERSION;
-}
-
 /* ---- writing -------------------------------------------------------------------------------------------------------- */
 
 static void put_segment(struct buf *b, const struct segment *seg)
@@ -130,8 +125,6 @@ void ledger_put_epochs(struct buf *b, const struct log *l)
 {
     uint32_t n = epochs_count(l);
 
-    if (ledger_version(l->store) < 2)
-        return; /* rule 10; there are no followers and no second epochs below level 2 */
     put_entry(b, L_EPOCHS, l);
     buf_put_uvarint(b, n);
     for (uint32_t i = 0; i < n; i++) {
@@ -144,16 +137,12 @@ void ledger_put_epochs(struct buf *b, const struct log *l)
 
 void ledger_put_no_epochs(struct buf *b, const struct log *l)
 {
-    if (ledger_version(l->store) < 2)
-        return;
     put_entry(b, L_EPOCHS, l);
     buf_put_uvarint(b, 0);
 }
 
 void ledger_put_hw(struct buf *b, const struct log *l, int64_t end)
 {
-    if (ledger_version(l->store) < 3)
-        return; /* rule 10 */
     put_entry(b, L_HW, l);
     buf_put_varint(b, MIN_OF(ALOAD(&l->hw), end));
 }
@@ -221,7 +210,6 @@ static int write_snapshot(struct log_store *s, bool clean)
 {
     struct buf b = {0};
     char *path = mem_printf("%s/ledger", s->data_dir);
-    unsigned version = ledger_version(s);
     size_t pos;
     int fd = -1, err;
 
@@ -230,7 +218,7 @@ static int write_snapshot(struct log_store *s, bool clean)
     journal_unlock(&s->journal);
     buf_put_be64(&b, 0);
     buf_put_u8(&b, L_HEAD);
-    buf_put_uvarint(&b, version);
+    buf_put_uvarint(&b, LEDGER_VERSION);
     buf_put(&b, s->opt.cluster_id, 16);
     buf_put(&b, s->boot_id, 16);
     buf_put_u8(&b, clean);
@@ -260,7 +248,6 @@ static int write_snapshot(struct log_store *s, bool clean)
         s->ledger_pos = s->ledger_base = pos;
         s->ledger_size = b.len;
         s->ledger_torn = 0;
-        s->ledger_written_as = version;
     } else if (err == ERR_IO && !clean) {
         store_fail(s, err, "the ledger may have been replaced"); /* marks in a file without a name would be none */
     }
@@ -895,13 +882,6 @@ uint32_t log_store_level(const struct log_store *s)
 
 void log_store_set_level(struct log_store *s, uint32_t level)
 {
-    if (level <= __atomic_load_n(&s->level, __ATOMIC_RELAXED))
-        return;
-    mutex_lock(&s->round_mutex);
-    mutex_lock(&s->ledger_mutex);
-    __atomic_store_n(&s->level, level, __ATOMIC_RELAXED);
-    if (s->ledger_fd >= 0 && s->ledger_written_as < ledger_version(s) && write_snapshot(s, false) != 0)
-        diag_warn("cannot rewrite the ledger file for the new feature level; it will be rewritten when it has grown", "path=\"%s/ledger\"", s->data_dir);
-    mutex_unlock(&s->ledger_mutex);
-    mutex_unlock(&s->round_mutex);
+    if (level > log_store_level(s))
+        __atomic_store_n(&s->level, level, __ATOMIC_RELAXED);
 }

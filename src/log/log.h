@@ -45,6 +45,7 @@ struct log_store_options {
     uint32_t level;               /* feature level to write at (rule 10), as log_store_set_level; 0: the newest */
     bool is_replicated;           /* a corrupt journal makes the store incomplete instead of failing the open */
     bool expects_manifest;        /* the directory was used before, so a missing manifest means lost data */
+    bool without_journal;         /* tests: every round flushes the files, as when the commit journal has no space */
     const uint8_t *boot_id;       /* tests: 16 bytes, pretends that boot; NULL: the kernel's */
     uint32_t page_size;           /* tests: pretends larger pages than the system's; 0: those */
     const uint64_t *disk_free;    /* tests: an atomic, pretends so much free space; NULL: the file system's */

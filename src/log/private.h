@@ -252,7 +252,6 @@ struct log_store {
     char *data_dir; /* owned */
     int dirfd, lockfd;
     uint32_t level;             /* atomic: feature level to write at */
-    unsigned ledger_written_as; /* version of its file; under ledger_mutex */
     uint8_t boot_id[16];
     enum log_verdict verdict; /* of logs the ledger does not know */
     bool power_lost; /* atomic: what was not synced may be missing, and the node has not said so yet */

@@ -134,7 +134,7 @@ static int compact_some(struct sparse_pass *s, bool *ret_more)
 static bool may_compact(const struct log *l)
 {
     CHECK(l->kind == LOG_QUEUE);
-    return log_failed(l) == 0 && !log_suspect(l) && log_store_level(l->store) >= LOG_SPARSE_LEVEL;
+    return log_failed(l) == 0 && !log_suspect(l);
 }
 
 /* pass_end must follow, also after an error. */

@@ -501,7 +501,7 @@ int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_cle
     CHECK(l->kind == LOG_TOPIC);
     CHECK(!l->memory); /* apart: gcc reads both with one load, which covers the atomics between them */
     *ret = (struct log_clean_result){0};
-    if (err != 0 || log_suspect(l) || log_store_level(l->store) < LOG_CLEAN_LEVEL)
+    if (err != 0 || log_suspect(l))
         return err;
     pass_begin(&p);
     if (p.seg_count != 0 && !(p.cuts & 1)) {

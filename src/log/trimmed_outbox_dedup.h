@@ -1,7 +1,7 @@
 /* Deduplication state for batches trimmed from a topic's log: the last batch of each outbox. An outbox
  * resends unconfirmed records, and a leader detects duplicates from the batches in its log. This state is
  * therefore written before the log start offset wherever that is stored: the manifest, followers and backups.
- * Needs feature level 6, like outboxes. Any thread.
+ * Any thread.
  *
  * Encoding, repeated to the end: uvarint id, position, end; varint time. */
 #ifndef GM_LOG_TRIMMED_PRODUCERS_H

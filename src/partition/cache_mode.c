@@ -11,7 +11,7 @@
 
 static bool is_wanted(const struct partitions *ps)
 {
-    return ALOADX(&ps->cache_wanted) && log_store_level(ps->o.store) >= CACHE_LEVEL;
+    return ALOADX(&ps->cache_wanted);
 }
 
 /* Other partitions need no mode, and thus no files. */
@@ -139,14 +139,12 @@ static int switch_on(struct partition *p)
     return err;
 }
 
-void cache_begin_reset(const struct partition *p, struct batch_builder *b)
+void cache_begin_reset(struct batch_builder *b)
 {
-    /* A follower may have keys in a database that this replica has never used. */
-    uint32_t count = partitions_databases_max(p->ps);
-
     batch_begin(b, 0);
     b->base_sequence = CACHE_RESET;
-    for (uint32_t db = 0; db < count; db++)
+    /* A follower may have keys in a database that this replica has never used. */
+    for (uint32_t db = 0; db < KV_DATABASES; db++)
         add_effect(b, &(struct effect){.kind = EFFECT_KV_FLUSH, .db = db});
 }
 
@@ -176,7 +174,7 @@ int cache_append_empty_reset(struct partition *p, bool persist)
     struct batch_builder b = {0};
     int err;
 
-    cache_begin_reset(p, &b);
+    cache_begin_reset(&b);
     err = cache_append_reset(p, &b, persist);
     batch_builder_fini(&b);
     return err;

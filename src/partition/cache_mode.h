@@ -22,7 +22,7 @@
 #include "base/features.h"
 #include "partition/partition.h"
 
-/* Sets the option. Partitions switch in the background once the feature level is at least CACHE_LEVEL. */
+/* Sets the option. Partitions switch in the background. */
 void partitions_set_cache_mode(struct partitions *ps, bool on);
 /* Whether any partition of this node is in cache mode or about to be. */
 bool partitions_in_cache_mode(const struct partitions *ps);

@@ -47,7 +47,7 @@ bool cache_replays_keys(struct partition *p, const struct batch_header *h);
 void cache_on_applied(struct partition *p, int64_t end);
 void cache_drop_keys(struct partition *p);
 /* Start a reset batch with its flushes, and append it. With `persist`, the reset ends cache mode. */
-void cache_begin_reset(const struct partition *p, struct batch_builder *b);
+void cache_begin_reset(struct batch_builder *b);
 int cache_append_reset(struct partition *p, struct batch_builder *b, bool persist);
 int cache_append_empty_reset(struct partition *p, bool persist);
 /* On a leader, logs a flush for lost keys, and switches the mode if that is immediate. */

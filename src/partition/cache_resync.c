@@ -192,7 +192,7 @@ static int build_reset(struct partition *p, struct batch_builder *b)
     err = write_image(p, true, source_end, &image);
     if (err != 0)
         return err;
-    cache_begin_reset(p, b);
+    cache_begin_reset(b);
     err = read_image(p, &image, (struct key_visitor){add_to_reset, b});
     scratch_file_close(image.fd);
     return err;

@@ -103,11 +103,6 @@ static void cut_end(void *arg) NO_THREAD_SAFETY_ANALYSIS
     spanning_unlock_exclusive(arg);
 }
 
-static uint32_t store_level(void *store)
-{
-    return log_store_level(store);
-}
-
 static void init_partition(struct partitions *ps, uint32_t i)
 {
     struct partition *p = &ps->all[i];
@@ -164,8 +159,6 @@ int partitions_new(const struct partitions_options *options, struct partitions *
         ps->o.kv.free_later = free_later;
         ps->o.kv.free_arg = ps;
     }
-    ps->o.kv.level = store_level;
-    ps->o.kv.level_arg = options->store;
     ps->freeing = mem_zalloc(sizeof(*ps->freeing));
     ps->freeing->refs = 1;
     kv_forms_default(&ps->o.kv.forms);
@@ -275,11 +268,6 @@ void partitions_set_primary_mode(struct partitions *ps, bool on)
 bool partitions_in_primary_mode(const struct partitions *ps)
 {
     return ALOAD(&ps->primary_mode);
-}
-
-uint32_t partitions_databases_max(const struct partitions *ps)
-{
-    return log_store_level(ps->o.store) >= DATABASES_LEVEL ? KV_DATABASES : KV_DATABASES_BASE;
 }
 
 uint32_t partitions_key_count(const struct partitions *ps)

@@ -83,8 +83,6 @@ uint32_t partitions_index_of_slot(const struct partitions *ps, uint32_t slot);
 uint32_t partitions_index_of_key(const struct partitions *ps, struct slice key);
 /* Changes when slots move, and is odd meanwhile. Read it before looking up a key, and compare it after entering the partition. */
 uint32_t partitions_slot_version(const struct partitions *ps);
-/* The number of databases that the feature level allows. Any thread. */
-uint32_t partitions_databases_max(const struct partitions *ps);
 struct partition *partitions_get(struct partitions *ps, uint32_t index);
 uint32_t partition_index(const struct partition *p);
 

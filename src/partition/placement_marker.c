@@ -26,17 +26,12 @@ static uint64_t logged_version(struct partition *p)
     return kv_string_get(&kv, MARKER_KEY, &value) == 0 && value.len == 8 ? be64_get(value.data) : 0;
 }
 
-static bool markers_are_written(const struct partitions *ps)
-{
-    return ps->o.clustered && log_store_level(ps->o.store) >= PLACEMENT_MARKER_LEVEL;
-}
-
 bool placement_marker_is_current(struct partition *p)
 {
     uint64_t logged = logged_version(p);
 
-    if (logged == 0 && (!markers_are_written(p->ps) || partitions_are_standby(p->ps)))
-        return true; /* the source of a standby may have a lower level */
+    if (logged == 0 && (!p->ps->o.clustered || partitions_are_standby(p->ps)))
+        return true; /* a standby writes none, and its source's older logs have none */
     return logged == wanted_version(p) && ALOAD(&p->ps->slots.version) % 2 == 0;
 }
 
@@ -47,7 +42,7 @@ int placement_marker_update(struct partition_guard *leader)
     uint8_t value[8];
     int err;
 
-    if (!markers_are_written(leader->p->ps) || logged_version(leader->p) == wanted)
+    if (!leader->p->ps->o.clustered || logged_version(leader->p) == wanted)
         return 0;
     kv.db = KV_DB_INTERNAL;
     be64_put(value, wanted);
@@ -55,14 +50,14 @@ int placement_marker_update(struct partition_guard *leader)
     return err != 0 ? err : kv_string_set(&kv, MARKER_KEY, slice_of(value, sizeof(value)), KV_EXPIRE_NONE);
 }
 
-/* Covers changes from below the feature level, and partitions whose purge comes later. */
+/* Covers logs from before level 14, and partitions whose purge comes later. */
 void placement_marker_maintain(struct partition *p)
 {
     struct checked_placement now = {wanted_version(p), partition_epoch(p), partition_cuts(p)};
     struct partition_guard g;
     int err = ERR_NOT_LEADER;
 
-    if (!partition_has_slots(p) || !markers_are_written(p->ps) ||
+    if (!partition_has_slots(p) || !p->ps->o.clustered ||
         memcmp(&now, &p->checked_placement, sizeof(now)) == 0)
         return;
     partition_enter_background(p, PARTITION_NO_KEYS, &g);

@@ -145,7 +145,7 @@ void queue_checkpoint_encode(struct queue *q, struct buf *out)
     size_t start = out->len;
 
     buf_put(out, "GMQC\0\0\0\0", 8);
-    buf_put_u8(out, (q->extra != NULL ? CHECKPOINT_VERSION : 2) | (q->had_priority && (q->table == NULL || queue_extra_allowed(q)) ? HAD_PRIORITY : 0));
+    buf_put_u8(out, (q->extra != NULL ? CHECKPOINT_VERSION : 2) | (q->had_priority ? HAD_PRIORITY : 0));
     buf_put_be64(out, q->spec.id);
     buf_put_uvarint(out, (uint64_t)m->end);
     buf_put_uvarint(out, (uint64_t)q->reserve_logged);

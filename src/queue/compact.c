@@ -81,8 +81,7 @@ bool queue_is_sparse(const struct queue *q)
     struct log_segment_info *segments;
     uint64_t bytes = 0;
 
-    if (log_store_level(q->table->options.store) < LOG_SPARSE_LEVEL ||
-        (q->acks.live == 0 && !queue_has_dead_letters(q)))
+    if (q->acks.live == 0 && !queue_has_dead_letters(q))
         return false;
     segments = queue_segments(q, &n);
     for (size_t i = 0; i < n; i++)

@@ -144,8 +144,7 @@ static void put_and_log(struct queue *q, const struct queue_handle *h, struct qu
 
 static bool counts_as_abandoned(const struct queue *q, enum queue_settle how)
 {
-    return how == QUEUE_REQUEUE && q->spec.carries_failures &&
-           log_store_level(q->table->options.store) >= CARRIED_FAILURES_LEVEL;
+    return how == QUEUE_REQUEUE && q->spec.carries_failures;
 }
 
 /* RabbitMQ up to 4.2 counts every requeue towards the limit, and clients rely on that to drop messages they
@@ -158,8 +157,7 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
     uint32_t at_delivery = (uint32_t)(h->offset_flags & QUEUE_HANDLE_COUNT) >> 8;
     bool failed = how != QUEUE_RETURN || q->spec.retry == 0;
 
-    if (how == QUEUE_UNSEEN || !queue_extra_allowed(q) ||
-        (at_delivery < HANDLE_COUNT_MAX && c.returns > at_delivery))
+    if (how == QUEUE_UNSEEN || (at_delivery < HANDLE_COUNT_MAX && c.returns > at_delivery))
         return QUEUE_FATE_READY;
     c.returns += c.returns < UINT32_MAX;
     c.failures += failed && c.failures < UINT32_MAX;

@@ -1,6 +1,6 @@
 /* State that only some queues need: outgoing dead letters, sources of received ones, requeue counts and
  * expiry times. It is allocated on first use and costs one pointer until then. Followers and checkpoints have
- * all fields except those marked "leader only". Requires feature level 3. */
+ * all fields except those marked "leader only". */
 #ifndef GM_QUEUE_OPTIONAL_STATE_H
 #define GM_QUEUE_OPTIONAL_STATE_H
 
@@ -67,11 +67,6 @@ struct queue_extra {
     int64_t
         awaited_end; /* leader only: at the last publish, consumers had credit for ready messages below it */
 };
-
-static inline bool queue_extra_allowed(const struct queue *q)
-{
-    return log_store_level(q->table->options.store) >= effect_kind_since(EFFECT_QUEUE_DEAD);
-}
 
 /* Intents and dead letters are messages, so a nearly full disk rejects them. But dead letters that fill the
  * disk must reach consumers, or space is never freed. They may therefore use the first half of the reserve,

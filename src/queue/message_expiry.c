@@ -69,8 +69,6 @@ void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t si
     int64_t first = x == NULL || x->open_span.what == 0 ? INT64_MAX : first_of(&x->open_span);
 
     if (offset < first || offset - first >= SPAN_OFFSETS || x->open_bytes + size > SPAN_BYTES) {
-        if (!queue_extra_allowed(q))
-            return;
         x = queue_extra(q);
         close_span(q);
         first = offset;
@@ -87,8 +85,6 @@ void queue_review_expiry(struct queue *q)
     int64_t length = MIN_OF(SPAN_BYTES / (q->average_size + 1) + 1, SPAN_OFFSETS);
     int64_t o = ackmap_next_live(&q->acks, q->acks.origin);
 
-    if (!queue_extra_allowed(q))
-        return;
     for (; o < q->acks.end; o = ackmap_next_live(&q->acks, MIN_OF(o + length, q->acks.end))) {
         uint64_t what = (uint64_t)o << 16 | (uint64_t)MIN_OF(length, q->acks.end - o);
 

@@ -171,7 +171,7 @@ static void note_expiry(struct queue *q, const struct queue_message *m, int64_t 
     if (at == INT64_MAX)
         return;
     q->ttl_end = offset + 1;
-    if (at - q->table->now_ms < QUEUE_ZERO_TTL_GRACE_MS && room_of_consumers(q) > q->ready && queue_extra_allowed(q))
+    if (at - q->table->now_ms < QUEUE_ZERO_TTL_GRACE_MS && room_of_consumers(q) > q->ready)
         queue_extra(q)->awaited_end = offset + 1;
     if (m->expiration_ms > 0 || q->rings != NULL) { /* it may be due before the head */
         queue_note_expiry(q, offset, at, size);

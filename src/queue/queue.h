@@ -435,8 +435,8 @@ enum queue_settle {
     QUEUE_ACK,
     QUEUE_REQUEUE,
     QUEUE_DISCARD, /* reject, nack without requeue */
-    QUEUE_RETURN,  /* nack with requeue: as QUEUE_REQUEUE, but no failure to delayed retries; from level 3 on */
-    QUEUE_REJECT,  /* reject with requeue, recover: as QUEUE_REQUEUE, but at the client's request; from level 12 on */
+    QUEUE_RETURN,  /* nack with requeue: as QUEUE_REQUEUE, but no failure to delayed retries */
+    QUEUE_REJECT,  /* reject with requeue, recover: as QUEUE_REQUEUE, but at the client's request */
     QUEUE_UNSEEN,  /* it never reached its client: as QUEUE_REQUEUE, but not counted. Not between nodes */
 };
 static inline bool queue_settle_keeps(enum queue_settle how)

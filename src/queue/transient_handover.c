@@ -11,7 +11,7 @@
  *               was trimmed; a filler (log/topic_compaction.h) covers settled messages removed from the middle
  *             2 a checkpoint (checkpoint.c): live offsets, possibly delivered offsets, and the
  *               sequence numbers of forwarding nodes
- *             3 be64 queue_began_at, from QUEUE_ORIGIN_LEVEL on */
+ *             3 be64 queue_began_at */
 #include "base/diag.h"
 #include "base/features.h"
 #include "log/topic_compaction.h"
@@ -95,13 +95,12 @@ static void put_piece(struct buf *out, uint64_t id, uint8_t what, struct slice b
     buf_put_lslice(out, bytes);
 }
 
-static void put_origin(const struct queue_table *t, struct buf *out, uint64_t id, int64_t began_at)
+static void put_origin(struct buf *out, uint64_t id, int64_t began_at)
 {
     uint8_t bytes[8];
 
     be64_put(bytes, (uint64_t)began_at);
-    if (log_store_level(t->options.store) >= QUEUE_ORIGIN_LEVEL)
-        put_piece(out, id, PIECE_ORIGIN, slice_of(bytes, sizeof(bytes)));
+    put_piece(out, id, PIECE_ORIGIN, slice_of(bytes, sizeof(bytes)));
 }
 
 /* Fills a gap, which the successor would mistake for a new log start. Returns the filler's end offset. */
@@ -174,7 +173,7 @@ static bool put_queue(struct queue *q, size_t max, bool last, struct buf *out)
         return false;
     if (last) {
         encode_state(q, &state);
-        put_origin(q->table, out, q->spec.id, q->began_at);
+        put_origin(out, q->spec.id, q->began_at);
         put_piece(out, q->spec.id, PIECE_STATE, buf_slice(&state));
         buf_fini(&state);
         q->carry_from = INT64_MAX;
@@ -183,15 +182,14 @@ static bool put_queue(struct queue *q, size_t max, bool last, struct buf *out)
 }
 
 /* Like put_queue, for a queue that has not been opened since it was received. */
-static bool put_shelved(struct queue_table *t, struct queue_shelved *s, size_t max, bool last,
-                        struct buf *out)
+static bool put_shelved(struct queue_shelved *s, size_t max, bool last, struct buf *out)
 {
     if (s->state.len == 0 || s->carry_from == INT64_MAX)
         return true;
     if (s->log != NULL && !put_log(&s->carry_from, s->id, s->log, max, out))
         return false;
     if (last) {
-        put_origin(t, out, s->id, s->began_at);
+        put_origin(out, s->id, s->began_at);
         put_piece(out, s->id, PIECE_STATE, buf_slice(&s->state));
         s->carry_from = INT64_MAX;
     }
@@ -216,7 +214,7 @@ bool queue_carry(struct queue_table *t, bool first, bool last, size_t max, struc
 
         if (first)
             s->carry_from = 0;
-        all = all && put_shelved(t, s, max, last, out);
+        all = all && put_shelved(s, max, last, out);
     }
     mutex_unlock(&t->shelf_mutex);
     return !all;
@@ -260,7 +258,7 @@ void queue_shelve(struct queue *q)
     mutex_lock(&t->shelf_mutex);
     s = shelved_new(t, q->spec.id);
     encode_state(q, &s->state);
-    s->began_at = log_store_level(t->options.store) >= QUEUE_ORIGIN_LEVEL ? q->began_at : 0;
+    s->began_at = q->began_at;
     s->log = q->log;
     q->log = NULL;
     mutex_unlock(&t->shelf_mutex);

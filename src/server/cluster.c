@@ -138,7 +138,7 @@ int server_open_bus(struct server *s)
         .tls = s->config->cluster_tls == CONFIG_BUS_TLS_OFF ? NULL : s->tls,
         .plain_too = s->config->cluster_tls == CONFIG_BUS_TLS_OPTIONAL,
         .total_partitions = (uint32_t)s->config->cluster_total_partitions,
-        .level_min = 1,
+        .level_min = FEATURE_LEVEL_MIN,
         .level_max = EFFECT_LEVEL_MAX,
         .peer_up = peer_up,
         .peer_down = peer_down,
@@ -153,6 +153,7 @@ int server_open_bus(struct server *s)
         return err;
     }
     memcpy(o.node_uuid, id.node_uuid, 16);
+    s->internal->awaits_upgrade = identity_is_of_older_cluster(&id);
     /* As a node that joins says it to the controller. */
     o.advertise = advertise = advertise != NULL ? advertise : server_bus_address(s);
     err = bus_open(&o, &s->bus);
@@ -282,6 +283,7 @@ void server_cluster_published(void *arg)
 
     if (s->logs != NULL)
         log_store_set_level(s->logs, topology_view(s->topology)->level);
+    server_adopt_stored_defaults(s);
     server_follow_shared(s);
     captures_reload(s); /* before this view makes the node a leader */
     layout_refresh(s);
@@ -291,7 +293,6 @@ void server_cluster_published(void *arg)
         sentinel_topology_changed(s->resp);
     }
     spare_full_nodes(s);
-    server_set_snapshot_sizes(s);
     workers_notify_idle_timers(s->workers);
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         member_topology_changed(s->member);
@@ -471,6 +472,13 @@ struct connectivity *server_new_connectivity(struct server *s)
     return connectivity_new(&(struct connectivity_options){workers_extra(s->workers, 0), s->bus, s->topology, has_lease, failure_timeout_ms, s});
 }
 
+static bool balances_by_count(void *arg)
+{
+    struct server *s = arg;
+
+    return CONFIG_GET(s->config, cluster_rebalance_by) == CONFIG_REBALANCE_COUNT;
+}
+
 static int make_member(struct server *s)
 {
     const struct config *c = s->config;
@@ -484,7 +492,7 @@ static int make_member(struct server *s)
         .rebalance_permille = (uint32_t)(c->cluster_rebalance_threshold * 1000 + 0.5),
         .replication_factor = (uint32_t)c->cluster_replication_factor,
         .min_insync = min_insync_asked(c),
-        .rebalance_by = (enum member_rebalance_by)c->cluster_rebalance_by,
+        .balances_by_count = balances_by_count,
         .usage = usage,
         .condition = condition,
         .healthy = healthy,
@@ -619,7 +627,9 @@ int server_cluster_news(struct server *s)
         return strncmp(g.text, TOPO_REMOVED_TEXT, strlen(TOPO_REMOVED_TEXT)) == 0 ? ERR_FENCED : ERR_FOREIGN;
     }
     topology_cluster_id(s->topology, cluster);
-    if (!s->internal->recovering && memcmp(cluster, none, 16) != 0) {
+    /* Until the upgrade is committed the former build can be put back, so no log may get a newer format. */
+    s->internal->awaits_upgrade &= g.phase != TOPOLOGY_MEMBER;
+    if (!s->internal->recovering && !s->internal->awaits_upgrade && memcmp(cluster, none, 16) != 0) {
         if (!s->internal->cluster_known) {
             err = log_store_set_cluster(s->logs, cluster);
             if (err < 0) {

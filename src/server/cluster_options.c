@@ -238,15 +238,6 @@ void server_follow_shared(struct server *s)
 
 /* ---- changing ---- */
 
-/* An older node would ignore the value and keep its previous ack level. */
-static bool needs_upgrade(struct server *s, const char *value)
-{
-    uint32_t level = topology_pin(s->topology)->level;
-
-    topology_unpin(s->topology);
-    return level < ACK_SYNCED_LEVEL && strcmp(value, "synced") == 0;
-}
-
 int server_share_option(void *arg, const char *name, const char *value, struct config_waiter *waiter,
                         struct buf *why)
 {
@@ -260,10 +251,6 @@ int server_share_option(void *arg, const char *name, const char *value, struct c
     if (partitions_are_standby(s->partitions) && !topo_setting_is_local(slice_str(name))) {
         buf_printf(why, "%s: %s\n", name, err_text(ERR_STANDBY));
         return ERR_STANDBY;
-    }
-    if (needs_upgrade(s, value)) {
-        buf_printf(why, "%s: synced is available once all nodes are upgraded\n", name);
-        return ERR_LEVEL;
     }
     /* A worker cannot wait. It applies the value at once, for the rest of the command or transaction. */
     if (worker_current() != NULL) {

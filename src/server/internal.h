@@ -31,6 +31,7 @@ struct server_internal {
     int lock_fd;             /* data_dir/gomsgd.pid */
     int recovered_fd;        /* eventfd: recovery is over */
     int news_fd;             /* eventfd: the topology's phase changed */
+    bool awaits_upgrade;     /* the main thread's: an older cluster wrote the data directory */
     bool cluster_known;      /* the main thread's: the logs have their cluster id */
     bool recovering, recovery_over, member_of_cluster, served;
     bool logged_ready, told_ready; /* the main thread's: systemd heard READY=1 */
@@ -83,6 +84,7 @@ void cleaner_stop(struct cleaner *c); /* aborts a running pass; NULL is fine */
 /* ---- policy_apply.c ---------------------------------------------------------------------------------------------------------- */
 struct server_policies *server_policies_new(struct server *s);
 void server_policies_changed(struct server_policies *p); /* on the thread that tells changes */
+void server_policies_wake(struct server_policies *p);    /* the same without waiting; any thread */
 void server_policies_stop(struct server_policies *p);    /* while partitions and topology are there */
 void server_policies_free(struct server_policies *p);    /* when no change is told any more */
 /* queues.c: opens a queue that has to expire, if this node leads it. Pinned and entered. */
@@ -98,6 +100,7 @@ enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopb
                                     struct slice password, bool objects);
 
 /* ---- cluster_options.c: options that all nodes have alike ----------------------------------------------------------------------- */
+void server_adopt_stored_defaults(struct server *s); /* at the start, and then on the control worker */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */
 config_share_fn server_share_option; /* any thread */
 

@@ -8,7 +8,7 @@ libserver_a_SOURCES = \
 	%D%/cluster_listing.c %D%/cluster_listing.h %D%/lost_manifest.c %D%/lost_manifest.h \
 	%D%/topology_events_push.c %D%/topology_events_push.h %D%/redis_leader_change_notify.c %D%/topology_events_to_kafka.c %D%/gauges.c %D%/internal.h \
 	%D%/notify.c %D%/notify.h %D%/policy_apply.c %D%/queues.c %D%/topic_backed_streams.c %D%/topic_backed_streams.h \
-	%D%/login_setup.c %D%/server.c %D%/server.h %D%/snapshot_thresholds.c %D%/snapshot_thresholds.h %D%/sweep.c \
+	%D%/login_setup.c %D%/server.c %D%/server.h %D%/snapshot_thresholds.c %D%/snapshot_thresholds.h %D%/stored_defaults.c %D%/sweep.c \
 	%D%/listeners.c %D%/listeners.h %D%/readiness.c %D%/readiness.h \
 	%D%/no_effect_settings.c %D%/no_effect_settings.h \
 	%D%/out_of_range_db_warning.c %D%/out_of_range_db_warning.h \

@@ -91,13 +91,25 @@ static uint64_t apply_all(void *arg)
     return SERVICE_IDLE;
 }
 
+static bool wake(struct server_policies *p)
+{
+    bool woken = service_thread_wake(&p->thread);
+
+    if (!woken)
+        diag_error("open queues keep their previous policies", "reason=\"no thread can be started\"");
+    return woken;
+}
+
+void server_policies_wake(struct server_policies *p)
+{
+    (void)wake(p);
+}
+
 void server_policies_changed(struct server_policies *p)
 {
     bool up_to_date = service_thread_flush(&p->thread, 0);
 
-    if (!service_thread_wake(&p->thread))
-        diag_error("open queues keep their previous policies", "reason=\"no thread can be started\"");
-    else if (up_to_date)
+    if (wake(p) && up_to_date)
         (void)service_thread_flush(&p->thread, clock_mono_us() + (uint64_t)WAIT_MS * 1000);
 }
 

@@ -41,6 +41,7 @@
 #include "partition/cache_mode.h"
 #include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
+#include "protocols/amqp/policy.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
@@ -340,6 +341,8 @@ static int open_topology(struct server *s)
     mem_free(advertise);
     if (err < 0)
         diag_error("the data directory is refused", "reason=\"%s\"", why);
+    else
+        server_adopt_stored_defaults(s);
     return err;
 }
 
@@ -476,6 +479,12 @@ static void set_outbox_limits(struct server *s)
     amqp_front_set_record_max(s->amqp, (uint64_t)CONFIG_GET(s->config, kafka_message_max_bytes));
 }
 
+/* Returns whether it changed. */
+static bool set_requeue_order(struct server *s)
+{
+    return amqp_set_published_requeue_order(CONFIG_GET(s->config, amqp_quorum_requeue_order) == CONFIG_REQUEUE_PUBLISHED);
+}
+
 static int open_fronts(struct server *s)
 {
     struct resp_options resp = {
@@ -525,6 +534,7 @@ static int open_fronts(struct server *s)
     };
     int err;
 
+    (void)set_requeue_order(s);
     amqp.connectivity = s->internal->connectivity = server_new_connectivity(s);
     s->queries = node_queries_new(s);
     node_queries_register(s->queries, API_QUERY_CONSOLE, console_report);
@@ -575,6 +585,8 @@ static void apply_config(void *arg)
     amqp_front_set_limits(s->amqp, &amqp);
     if (s->amqp != NULL)
         set_outbox_limits(s);
+    if (set_requeue_order(s) && __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+        server_policies_wake(s->internal->policies);
     if (s->partitions != NULL)
         partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
     server_set_resp_max_connections(s);

@@ -24,8 +24,6 @@
 #define POLL_US 1000000  /* how often to check whether the interval has changed */
 #define SEALED_US 200000 /* for the janitor to checksum the segments that a round has sealed */
 
-/* Clusters formed below this feature level erase only if log.erase_interval is set. */
-#define ERASES_SINCE 14
 
 struct cleaner {
     struct server *server; /* borrowed */
@@ -52,16 +50,6 @@ struct topic_list {
     struct cleaner *cleaner;
     struct buf topics; /* struct cleaned_topic */
 };
-
-static int64_t erase_interval_ms(struct server *s)
-{
-    uint32_t formed_level = topology_pin(s->topology)->formed_level;
-
-    topology_unpin(s->topology);
-    if (formed_level < ERASES_SINCE && !config_is_set(s->config, "log.erase_interval"))
-        return 0;
-    return CONFIG_GET(s->config, log_erase_interval_ms);
-}
 
 static struct log_clean_rules rules_of(const struct cleaner *c, const struct topo_topic *t)
 {
@@ -272,7 +260,7 @@ static uint64_t clean_if_due(void *arg)
     uint64_t now_us = clock_mono_us(), due_us;
     bool erasing;
 
-    c->erase_interval_ms = erase_interval_ms(c->server);
+    c->erase_interval_ms = CONFIG_GET(c->server->config, log_erase_interval_ms);
     if (c->last_us == 0) {
         setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
         c->last_us = c->erased_us = now_us;

@@ -306,6 +306,7 @@ OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (
 OF_BUDGETS += ["diag.stall_after"]  # ops/incidents_test.py
 OF_ACK_LEVELS = ["amqp.quorum_queue_ack", "kafka.standalone_fsync"]  # cluster/ack_synced_test.py
 OF_ACK_LEVELS += ["kv.early_pop_reply"]  # resp/early_pop_reply_test.py
+OF_REQUEUE_ORDER = ["amqp.quorum_requeue_order"]  # tests/released/released_test.py
 OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py
 OF_QUEUES = ["amqp.non_durable_queues", "amqp.queue_leader_locator"]  # amqp/non_durable_failover_test.py, cluster/placement_test.py
 OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # kafka/compaction_test.py

@@ -64,7 +64,7 @@ void rule_key_by_user(struct buf *out, const struct topo_rule *r); /* the same, 
 
 /* RULES_CHANGE is a list of additions and removals that are applied atomically, in order. Each call appends
  * one to the command in `out`, which starts empty. No-ops are not errors. Errors: ERR_INVALID (rule_check),
- * ERR_LIMIT (too many rules). From level 3 on. */
+ * ERR_LIMIT (too many rules). */
 void topo_cmd_rules_change(struct buf *out, bool add, const struct topo_rule *r);
 /* Iterates over a RULES_CHANGE command that this process built. */
 void topo_rules_change_each(struct slice command, void (*fn)(bool add, const struct topo_rule *r, void *arg),
@@ -73,8 +73,9 @@ void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule 
 /* Visits the rules of `user`, or all rules if user.data is NULL. */
 void topo_each_rule_of(const struct topology *v, struct slice user,
                        bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
-/* Whether a user of this name was deleted while Kafka ACLs named it. Recorded from DELETED_USERS_LEVEL. */
-bool topo_user_left_rules(const struct topology *v, struct slice user);
+/* Whether a user of this name was deleted while Kafka ACLs named it. Only an upgrade records "unknown". */
+enum user_deletion { USER_NOT_DELETED, USER_DELETED, USER_DELETION_UNKNOWN };
+enum user_deletion topo_user_deletion(const struct topology *v, struct slice user);
 bool topo_rule_exists(const struct topology *v, const struct topo_rule *r);
 /* Whether a literal or prefixed rule, of whatever user, matches the resource. */
 bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name);

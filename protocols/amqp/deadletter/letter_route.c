@@ -99,8 +99,6 @@ static void rewrite(struct router *s, const struct queue_message_view *m, enum q
         letter->died = true;
         letter->exchange = s->exchange;
     }
-    if (s->view->level < CARRIED_FAILURES_LEVEL)
-        letter->failures = 0;
     if (s->key.data != NULL) {
         letter->routing_key = s->key;
         letter->blind_keys = SLICE_NONE;
@@ -180,7 +178,7 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
         s.needs_route = is_at_least_once(args);
     }
     s.routing.route = route_one;
-    s.routing.lists_former = is_rerouting(&s) && s.view->level >= FORMER_TARGETS_LEVEL;
+    s.routing.lists_former = is_rerouting(&s);
     s.routing.version = s.view->index;
     err = queue_route_dead(q, &s.routing, s.now_ms);
     *r = s.routing;
@@ -193,14 +191,13 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
 
 /* The default without x-dead-letter-strategy. Delayed messages differ: their publishers were promised
  * delivery. */
-static bool drops_by_default(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q)
+static bool drops_by_default(const struct amqp_front *f, const struct topo_queue *q)
 {
     uint8_t overflow = __atomic_load_n(&f->limits.dead_letter_overflow, __ATOMIC_RELAXED);
 
     if (!q->durable || topo_queue_is_delays(q))
         return !q->durable;
-    return overflow == AMQP_OVERFLOW_AUTO ? v->formed_level >= DROP_SINCE_LEVEL
-                                          : overflow == AMQP_OVERFLOW_DROP;
+    return overflow == AMQP_OVERFLOW_DROP;
 }
 
 bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source)
@@ -214,7 +211,7 @@ bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source)
     if (q == NULL)
         return true;
     strategy = text_arg(amqp_queue_effective(v, q, &space).args, "x-dead-letter-strategy");
-    may = strategy.data == NULL ? drops_by_default(f, v, q) : slice_eq(strategy, SLICE_LIT("at-most-once"));
+    may = strategy.data == NULL ? drops_by_default(f, q) : slice_eq(strategy, SLICE_LIT("at-most-once"));
     buf_fini(&space);
     return may;
 }

@@ -96,11 +96,9 @@ static enum mode mode_of(const struct kafka_session *s)
     const struct topology *v = kafka_view(s);
     enum mode mode = (enum mode)KAFKA_CONFIG(s, kafka_topic_placement);
 
-    if (v->level < PLACEMENT_LEVEL || v->nodes.count < 2)
+    if (v->nodes.count < 2)
         return MODE_SHARED;
-    if (mode == MODE_AUTO)
-        return v->formed_level >= PLACEMENT_LEVEL ? MODE_REQUESTED : MODE_SHARED;
-    return mode;
+    return mode == MODE_AUTO ? MODE_REQUESTED : mode;
 }
 
 static struct topo_placement own_lists(const struct kafka_session *s, unsigned factor, struct slice lists)
@@ -142,13 +140,13 @@ static struct topo_placement place_manually(const struct kafka_session *s, const
     if (first != 0 && manual->factor != factor)
         REFUSE(item, "The manual partition assignment has %u replica(s) per partition, but the topic has %u.",
                manual->factor, factor);
-    else if (v->level >= PLACEMENT_LEVEL && v->nodes.count > 1 && !topo_is_redis_stream(t))
+    else if (v->nodes.count > 1 && !topo_is_redis_stream(t))
         return own_lists(s, manual->factor, buf_slice(&manual->lists));
     else if (!matches_hashed(s, *t, first, manual))
         REFUSE(item, "%s",
                topo_is_redis_stream(t)
                    ? "a topic with " TOPO_REDIS_STREAM " has the replicas of its key"
-                   : "a manual assignment needs a newer version on all nodes of the cluster");
+                   : "a manual assignment must name this cluster's only node");
     return (struct topo_placement){0};
 }
 

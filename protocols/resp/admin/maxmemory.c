@@ -25,15 +25,12 @@ enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
 void maxmemory_set_context(struct resp_front *f, const struct maxmemory_context *c)
 {
     STORE(f->memory_context.nodes, c->nodes);
-    STORE(f->memory_context.auto_counts_replicas, c->auto_counts_replicas);
     STORE(f->memory_context.eviction_target, c->eviction_target);
 }
 
 static bool counts_replicas(const struct resp_front *f)
 {
-    uint64_t scope = OPTION_OF(f, kv_maxmemory_scope);
-
-    return scope == SCOPE_AUTO ? LOAD(f->memory_context.auto_counts_replicas) : scope == SCOPE_NODE;
+    return OPTION_OF(f, kv_maxmemory_scope) == SCOPE_NODE;
 }
 
 static uint64_t minus(uint64_t a, uint64_t b)

@@ -13,7 +13,6 @@ struct resp_front;
  * budget. */
 struct maxmemory_context {
     uint32_t nodes;
-    bool auto_counts_replicas; /* the meaning of kv.maxmemory_scope: auto */
     uint64_t eviction_target;  /* of the automatic budget, for all keys including replicas; 0: none */
 };
 

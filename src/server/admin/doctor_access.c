@@ -19,7 +19,6 @@ static void check_name(const struct report *r, struct slice name)
     const struct topo_user *u = topo_user_find(r->view, name);
     struct user_scope scope = user_scope_of(r->view, name);
     struct buf lost = {0}, advice = {0}, finding = {0};
-    bool warns;
 
     if (user_is_barred_from_redis(r->view, name)) {
         add_item(&lost, "Redis, which is protected");
@@ -33,8 +32,6 @@ static void check_name(const struct report *r, struct slice name)
         add_item(&lost, "shared streams, sinks and CDC targets");
         add_item(&advice, "gomsgctl acl create USER read,write topic:NAME");
     }
-    /* Only an upgraded cluster can have applications that rely on the wider access to data. */
-    warns = lost.len != 0 && r->view->formed_level == 0;
     if (scope.restricted != 0 && user_has_rights_beyond_kafka(r->view, name)) {
         add_item(&lost, "administration from loopback");
         add_item(&advice, "gomsgctl acl create USER run verb:NAME");
@@ -43,7 +40,7 @@ static void check_name(const struct report *r, struct slice name)
         buf_printf(&finding, "user %.*s needs an explicit grant for: %.*s", (int)name.len,
                    (const char *)name.data, (int)lost.len, (const char *)lost.data);
         json_array_append_new(r->rows, json_pack("{s:s, s:s, s:o, s:o}", "check", "access", "level",
-                                                 warns ? "warn" : "ok", "finding",
+                                                 "ok", "finding",
                                                  admin_json_slice(buf_slice(&finding)), "advice",
                                                  admin_json_slice(buf_slice(&advice))));
     }

@@ -173,14 +173,13 @@ static void update(struct server *s)
 {
     struct server_budgets *b = &s->budgets;
     const struct topology *v = topology_pin(s->topology);
-    bool old_defaults = v->formed_level < BUDGETS_LEVEL;
-    struct maxmemory_context keys = {.nodes = (uint32_t)v->nodes.count, .auto_counts_replicas = old_defaults};
+    struct maxmemory_context keys = {.nodes = (uint32_t)v->nodes.count};
     unsigned percent;
 
     topology_unpin(s->topology);
     b->memory_limit = budget_limit();
     b->reserve_option = CONFIG_GET(s->config, node_engine_reserve);
-    percent = b->reserve_option >= 0 ? (unsigned)b->reserve_option : old_defaults ? 0 : RESERVE_PERCENT;
+    percent = b->reserve_option >= 0 ? (unsigned)b->reserve_option : RESERVE_PERCENT;
     for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
         update_resource(s, r, percent);
     keys.eviction_target = eviction_target(s, percent);

@@ -3,8 +3,6 @@
 enum { DEFAULT_TIMEOUT_MS = 10000, LARGE_TIMEOUT_MS = 60000, STOP_CHECK_US = 100000 };
 /* A node that hangs must not make its cluster look lost, so a late status request is sent to others too. */
 enum { HEDGE_MS = 500, HEDGED_CALLS = 6 };
-enum { PEER_LEVEL_MIN = 14 }; /* the feature level of the previous release */
-
 struct peer_call {
     struct bus_call call;
     struct links *links;
@@ -157,11 +155,11 @@ int link_peer_status(struct links *l, const struct cluster_link *link, uint64_t 
         memcpy(ret->id, id, sizeof(ret->id));
     else if (err == 0)
         err = link_fail(why, ERR_MALFORMED, "the other cluster sent a malformed status");
-    if (err == 0 && ret->level < PEER_LEVEL_MIN)
+    if (err == 0 && ret->level < FEATURE_LEVEL_MIN)
         err = link_fail(why, ERR_LEVEL,
                         "the other cluster is at feature level %u, and a link needs level %d; upgrade all "
                         "nodes of that cluster",
-                        ret->level, PEER_LEVEL_MIN);
+                        ret->level, FEATURE_LEVEL_MIN);
     ret->is_linked =
         memcmp(ret->link.peer_id, topology_pin(l->server->topology)->cluster_id, sizeof(ret->id)) == 0;
     topology_unpin(l->server->topology);

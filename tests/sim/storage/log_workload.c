@@ -552,20 +552,15 @@ static void begin_holes(struct run *r)
         s->log[0] = (struct one){.kind = LOG_QUEUE, .dir = "p-0007/queue/of-0", .id = s->log[0].id};
     if (chance(r, 80))
         s->opt.sync_interval_ms = 3600000;
-    if (chance(r, 20))
-        s->opt.level = 1;
+    s->opt.without_journal = chance(r, 20);
     s->flushes = chance(r, 75);
     s->brief = 10u << draw(r, 3);
     for (size_t a = 0; a < ACTIONS; a++) {
-        bool replicated =
-            actions[a].fn == do_lead || actions[a].fn == do_replica || actions[a].fn == do_arrive;
-
         if (actions[a].usual + actions[a].holes == 0)
             continue;
         if (actions[a].fn == do_drop && s->log[0].kind != LOG_QUEUE) /* the others have no holes */
             continue;
-        if (s->opt.level != 1 || !replicated)
-            s->weight[a] = actions[a].holes * (unsigned)(draw(r, 4) + (actions[a].fn == do_segment));
+        s->weight[a] = actions[a].holes * (unsigned)(draw(r, 4) + (actions[a].fn == do_segment));
     }
 }
 

@@ -2,6 +2,7 @@
 
 #include <criterion/criterion.h>
 
+#include "kv/change_hook.h"
 #include "kv/state.h"
 
 void fixture_init(struct fixture *f, const struct kv_options *options)
@@ -22,15 +23,52 @@ void fixture_fini(struct fixture *f)
     mem_free(f->starts);
 }
 
-static uint32_t level_7(void *arg)
+static bool wants_all(const struct kv_tap *t, uint32_t db, struct slice key)
 {
-    (void)arg;
-    return 7;
+    (void)t, (void)db, (void)key;
+    return true;
 }
 
-void fixture_use_level_7(struct fixture *f)
+static uint32_t no_copies(const struct kv_tap *t, uint32_t db, struct slice key)
 {
-    f->kv->o.level = level_7;
+    (void)t, (void)db, (void)key;
+    return 0;
+}
+
+static void ignore_write(struct kv_tap *t, uint32_t db, struct slice key)
+{
+    (void)t, (void)db, (void)key;
+}
+
+static void ignore_lapse(struct kv_tap *t, uint32_t db, struct slice key, enum kv_lapse how)
+{
+    (void)t, (void)db, (void)key, (void)how;
+}
+
+static bool refuses_none(struct kv_tap *t, uint32_t db, struct slice key, struct buf *why)
+{
+    (void)t, (void)db, (void)key, (void)why;
+    return false;
+}
+
+static void ignore_flush(struct kv_tap *t, uint32_t db)
+{
+    (void)t, (void)db;
+}
+
+static void ignore_leave(struct kv_tap *t)
+{
+    (void)t;
+}
+
+void fixture_capture_all(struct fixture *f)
+{
+    static bool initials[256];
+    static struct kv_tap tap = {initials,     wants_all,    no_copies,    ignore_write,
+                                ignore_lapse, refuses_none, ignore_flush, ignore_leave};
+
+    memset(initials, true, sizeof(initials));
+    kv_set_tap(f->kv, &tap);
 }
 
 void fixture_commit(struct fixture *f)

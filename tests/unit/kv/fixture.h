@@ -20,8 +20,8 @@ struct fixture {
 
 void fixture_init(struct fixture *f, const struct kv_options *options);
 void fixture_fini(struct fixture *f);
-/* From now on only effects of feature level 7 are written, all of which are idempotent. */
-void fixture_use_level_7(struct fixture *f);
+/* From now on all keys count as captured, so only idempotent effects are written. */
+void fixture_capture_all(struct fixture *f);
 /* Ends a command: what it added becomes a batch. */
 void fixture_commit(struct fixture *f);
 /* Applies the batches from number `from` on. */

@@ -24,7 +24,7 @@ static void bytes_come_back_to_zero(struct fixture *f)
     cr_assert_eq(s.expires, 0);
 }
 
-static void run_model_once(uint64_t seed, const struct kv_options *options, unsigned keys, int steps, bool lists, bool level_7)
+static void run_model_once(uint64_t seed, const struct kv_options *options, unsigned keys, int steps, bool lists, bool captured)
 {
     struct fixture f;
     struct model *m = model_new(keys, lists);
@@ -32,8 +32,8 @@ static void run_model_once(uint64_t seed, const struct kv_options *options, unsi
     struct kv *other;
 
     fixture_init(&f, options);
-    if (level_7)
-        fixture_use_level_7(&f);
+    if (captured)
+        fixture_capture_all(&f);
     rand_seed(&r, seed);
     for (int i = 0; i < steps; i++) {
         model_step(m, &f, &r);
@@ -49,7 +49,7 @@ static void run_model_once(uint64_t seed, const struct kv_options *options, unsi
     other = kv_new(NULL);
     fixture_replay(&f, 0, other);
     cr_assert_eq(kv_state_hash(other), kv_state_hash(f.kv), "replay gives another state");
-    if (level_7) {
+    if (captured) {
         /* Effects are idempotent: the whole log, or its second half, over the final state gives that state (P17). */
         fixture_replay(&f, f.n / 2, other);
         cr_assert_eq(kv_state_hash(other), kv_state_hash(f.kv), "half of the log again");

@@ -71,7 +71,7 @@ static void remove_dir(char *dir)
     mem_free(dir);
 }
 
-static void round_trip_once(uint64_t seed, const struct kv_options *options, unsigned keys, unsigned restart_after, bool level_7)
+static void round_trip_once(uint64_t seed, const struct kv_options *options, unsigned keys, unsigned restart_after, bool captured)
 {
     struct fixture f;
     struct busy b = {.f = &f, .m = model_new(keys, seed % 4 == 3), .steps = 12, .restart_after = restart_after};
@@ -83,8 +83,8 @@ static void round_trip_once(uint64_t seed, const struct kv_options *options, uns
     uint64_t state;
 
     fixture_init(&f, options);
-    if (level_7)
-        fixture_use_level_7(&f);
+    if (captured)
+        fixture_capture_all(&f);
     rand_seed(&b.r, seed);
     for (uint64_t n = rand_below(&b.r, 3000); n > 0; n--)
         model_step(b.m, &f, &b.r);
@@ -99,7 +99,7 @@ static void round_trip_once(uint64_t seed, const struct kv_options *options, uns
     for (int n = 0; n < 50; n++)
         model_step(b.m, &f, &b.r);
     fixture_replay(&f, (size_t)start, copy);
-    if (level_7)
+    if (captured)
         fixture_replay(&f, (size_t)start, copy); /* an effect says the same however often it is applied */
     state = kv_state_hash(f.kv);
     cr_assert_eq(kv_state_hash(copy), state, "seed %llu: S %lld E %lld of %zu", (unsigned long long)seed,

@@ -252,7 +252,7 @@ static void check_sizes(const struct fixture *f, const char *name)
     }
 }
 
-static bool try_write_once(const struct write *w, size_t key_len, size_t len, bool level_7)
+static bool try_write_once(const struct write *w, size_t key_len, size_t len, bool captured)
 {
     struct kv_options o = {.size_max = MAX};
     struct kv *copy = kv_new(&o);
@@ -260,8 +260,8 @@ static bool try_write_once(const struct write *w, size_t key_len, size_t len, bo
     int err;
 
     fixture_init(&f, &o);
-    if (level_7)
-        fixture_use_level_7(&f);
+    if (captured)
+        fixture_capture_all(&f);
     err = w->run(&f.c, some(key_len), len);
     cr_assert(err == 0 || err == ERR_TOO_LARGE, "%s: key %zu, %zu bytes: %d", w->name, key_len, len, err);
     fixture_commit(&f);

@@ -294,7 +294,7 @@ Test(cost, logs_with_few_appends_between_rounds_by_syncfs_are_cold, .timeout = 1
 
     rig_init(&r);
     rig_close(&r);
-    r.opt.level = COMMIT_JOURNAL_LEVEL - 1; /* journaled rounds leave the windows alone */
+    r.opt.without_journal = true; /* journaled rounds leave the windows alone */
     rig_open(&r);
     for (int i = 0; i < 5; i++) {
         snprintf(dir, sizeof(dir), "p-%04d/main", i);

@@ -378,19 +378,6 @@ Test(journal, replay_keeps_the_commits_that_follow_a_failed_manifest_write)
     expect_end(&r, 1, 1 + ROUNDS);
 }
 
-Test(journal, is_not_written_at_a_level_that_older_builds_open)
-{
-    struct rig r;
-
-    rig_init(&r);
-    rig_close(&r);
-    r.opt.level = COMMIT_JOURNAL_LEVEL - 1;
-    rig_crash(&r, only_write);
-    cr_expect_neq(access(path_in(&r, JOURNAL_FILE), F_OK), 0);
-    r.opt.level = COMMIT_JOURNAL_LEVEL;
-    expect_end(&r, 1, 1 + ROUNDS);
-}
-
 enum { SMALL_STEP = 512, COMMITS = 100 }; /* they fill one journal file, and the manifest is rewritten */
 
 static void write_during_a_checkpoint(struct rig *r)

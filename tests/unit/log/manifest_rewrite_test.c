@@ -27,7 +27,7 @@ static void dropped_twice(struct rig *r)
     cr_assert_eq(log_drop_segment(l, 3), 0);
     cr_assert_eq(log_store_sync(r->s), 0);
     cr_assert_eq(log_drop_segment(l, 6), 0);
-    log_store_set_level(r->s, 3);
+    cr_assert_eq(rig_rewrite_ledger(r), 0);
     cr_assert_eq(log_store_sync(r->s), 0);
 }
 
@@ -38,7 +38,6 @@ Test(rewrite, neighbours_that_were_dropped_stay_one_hole)
 
     rig_init(&r);
     rig_close(&r);
-    r.opt.level = 1;
     rig_crash(&r, dropped_twice);
     rig_open(&r);
     l = rig_log(&r, LOG_QUEUE, "p-0001/queue/1", 1);
@@ -83,6 +82,29 @@ Test(rewrite, a_hole_that_was_cut_off_does_not_come_back)
     cr_assert_eq(log_recover(l), 0);
     cr_assert_eq(log_end(l), 7);
     cr_assert_eq(rig_check(l, 0, 7), 7);
+    log_close(l);
+    rig_fini(&r);
+}
+
+/* The name of a new log waits for the next round, but a ledger that is rewritten before has it already. */
+static void create_during_a_rewrite(struct rig *r)
+{
+    rig_append(r, rig_log(r, LOG_TOPIC, "p-0000/topic/b-0", 2), 3, 100);
+    cr_assert_eq(rig_rewrite_ledger(r), 0);
+    cr_assert_eq(log_store_sync(r->s), 0);
+}
+
+Test(rewrite, a_log_created_meanwhile_is_listed_once)
+{
+    struct log *l;
+    struct rig r;
+
+    rig_init(&r);
+    rig_close(&r);
+    rig_crash(&r, create_during_a_rewrite);
+    rig_open(&r);
+    l = rig_log(&r, LOG_TOPIC, "p-0000/topic/b-0", 2);
+    cr_assert_eq(rig_check(l, 0, log_end(l)), 3);
     log_close(l);
     rig_fini(&r);
 }

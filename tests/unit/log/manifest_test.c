@@ -41,14 +41,11 @@ Test(ledger, is_not_written_behind_a_name_that_may_not_last)
     int64_t base;
 
     rig_init(&r);
-    rig_close(&r);
-    r.opt.level = 1;
-    rig_open(&r);
     l = rig_log(&r, LOG_MAIN, "p-0001/main", 1);
     rig_append(&r, l, 5, 100);
     cr_assert_eq(log_store_sync(r.s), 0);
     directories_fail = true;
-    log_store_set_level(r.s, 2); /* replaces it */
+    cr_assert_eq(rig_rewrite_ledger(&r), ERR_IO);
     directories_fail = false;
     cr_assert_eq(log_store_health(r.s), ERR_IO);
     batch_begin(&r.b, 1);
@@ -93,7 +90,7 @@ static void start_without_journal(struct rig *r, void (*work)(struct rig *r))
 {
     rig_init(r);
     rig_close(r);
-    r->opt.level = COMMIT_JOURNAL_LEVEL - 1;
+    r->opt.without_journal = true;
     rig_crash(r, work);
 }
 

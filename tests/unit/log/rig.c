@@ -14,6 +14,7 @@
 
 #include "base/err.h"
 #include "base/fileio.h"
+#include "log/private.h"
 #include "fake_workers.h"
 
 void rig_init(struct rig *r)
@@ -173,4 +174,14 @@ uint64_t rig_size(const char *path)
 
     cr_assert_eq(stat(path, &st), 0, "%s", path);
     return (uint64_t)st.st_size;
+}
+
+int rig_rewrite_ledger(struct rig *r)
+{
+    int err;
+
+    mutex_lock(&r->s->round_mutex);
+    err = ledger_snapshot(r->s, false);
+    mutex_unlock(&r->s->round_mutex);
+    return err;
 }

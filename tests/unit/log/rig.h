@@ -28,5 +28,7 @@ void rig_crash(struct rig *r, void (*work)(struct rig *r));
 const char *rig_segment(const struct rig *r, const char *dir, int64_t base);
 void rig_flip(const char *path, uint64_t pos);
 uint64_t rig_size(const char *path);
+/* Rewrites the ledger file, as happens when it has grown. */
+int rig_rewrite_ledger(struct rig *r);
 
 #endif

@@ -374,17 +374,6 @@ Test(clean, without_a_ledger_a_join_that_was_under_way_is_finished)
     mem_free(old);
 }
 
-Test(clean, nothing_is_compacted_below_level_3)
-{
-    rig.opt.level = 2;
-    restart();
-    put("aa");
-    seal();
-    cr_assert_not(clean());
-    log_store_set_level(rig.s, 3);
-    cr_assert(clean());
-}
-
 Test(clean, an_abort_takes_all_of_its_transaction_and_nothing_else)
 {
     const uint16_t data = BATCH_ATTR_TRANSACTIONAL, marker = data | BATCH_ATTR_CONTROL;

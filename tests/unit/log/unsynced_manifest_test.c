@@ -1,9 +1,12 @@
 /* What the ledger has heard of a log between rounds, which no mark covers yet. */
 #include <criterion/criterion.h>
+#include <stdio.h>
 #include <pthread.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/crc32c.h"
+#include "base/fileio.h"
 #include "log/private.h"
 #include "rig.h"
 
@@ -31,7 +34,7 @@ static void cut_in_a_listed_segment(struct rig *r)
     cr_assert_eq(log_truncate(l, 5), 0);
 }
 
-static void opens_behind_a_power_cut(uint32_t level, void (*work)(struct rig *r))
+static void opens_behind_a_power_cut(void (*work)(struct rig *r))
 {
     struct rig r;
     struct log *l;
@@ -39,13 +42,12 @@ static void opens_behind_a_power_cut(uint32_t level, void (*work)(struct rig *r)
 
     rig_init(&r);
     rig_close(&r);
-    r.opt.level = level;
     r.opt.boot_id = boots[0];
     rig_crash(&r, work);
     r.opt.boot_id = boots[1];
     rig_open(&r);
     l = rig_log(&r, LOG_MAIN, dir, 1);
-    cr_assert_eq(log_recover(l), 0, "level %u", level);
+    cr_assert_eq(log_recover(l), 0);
     start = log_start(l);
     cr_assert_geq(start, 0);
     cr_assert_eq(log_end(l), start);
@@ -57,10 +59,8 @@ static void opens_behind_a_power_cut(uint32_t level, void (*work)(struct rig *r)
 
 Test(unmarked, a_log_that_was_cut_opens_behind_a_power_cut)
 {
-    for (uint32_t level = 1; level <= 2; level++) {
-        opens_behind_a_power_cut(level, cut_in_a_listed_segment);
-        opens_behind_a_power_cut(level, cut_below_its_start);
-    }
+    opens_behind_a_power_cut(cut_in_a_listed_segment);
+    opens_behind_a_power_cut(cut_below_its_start);
 }
 
 static void cut_above_its_start(struct rig *r)
@@ -78,22 +78,19 @@ static void cut_above_its_start(struct rig *r)
 
 Test(unmarked, a_cut_leaves_the_start_where_it_was)
 {
-    for (uint32_t level = 1; level <= 2; level++) {
-        struct rig r;
-        struct log *l;
+    struct rig r;
+    struct log *l;
 
-        rig_init(&r);
-        rig_close(&r);
-        r.opt.level = level;
-        rig_crash(&r, cut_above_its_start);
-        rig_open(&r);
-        l = rig_log(&r, LOG_MAIN, dir, 1);
-        cr_assert_eq(log_recover(l), 0, "level %u", level);
-        cr_assert_eq(log_start(l), 13, "level %u", level);
-        cr_assert_eq(rig_check(l, 13, 17), 4);
-        log_close(l);
-        rig_fini(&r);
-    }
+    rig_init(&r);
+    rig_close(&r);
+    rig_crash(&r, cut_above_its_start);
+    rig_open(&r);
+    l = rig_log(&r, LOG_MAIN, dir, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_start(l), 13);
+    cr_assert_eq(rig_check(l, 13, 17), 4);
+    log_close(l);
+    rig_fini(&r);
 }
 
 /* As the cut of any other log does. */
@@ -128,6 +125,20 @@ static void cut_by_an_earlier_build(struct rig *r)
     tell_ledger(r);
 }
 
+/* The first frame has a length, a checksum, the kind HEAD and the version. */
+static void set_ledger_version(struct rig *r, uint8_t version)
+{
+    struct buf file = {0};
+    char path[256];
+
+    snprintf(path, sizeof(path), "%s/ledger", r->dir);
+    cr_assert_eq(file_read(path, 64 << 20, &file), 0);
+    file.data[9] = version;
+    be32_put(file.data + 4, crc32c(0, file.data + 8, be32_get(file.data)));
+    cr_assert_eq(file_replace(path, file.data, file.len), 0);
+    buf_fini(&file);
+}
+
 Test(unmarked, a_cut_in_a_ledger_of_version_1_takes_the_start_no_lower_than_its_segment)
 {
     struct rig r;
@@ -135,8 +146,9 @@ Test(unmarked, a_cut_in_a_ledger_of_version_1_takes_the_start_no_lower_than_its_
 
     rig_init(&r);
     rig_close(&r);
-    r.opt.level = 1;
+    r.opt.without_journal = true;
     rig_crash(&r, cut_by_an_earlier_build);
+    set_ledger_version(&r, 1);
     rig_open(&r);
     l = rig_log(&r, LOG_MAIN, dir, 1);
     cr_assert_eq(log_recover(l), 0);
@@ -173,8 +185,9 @@ Test(unmarked, recovery_leaves_the_start_where_it_was_at_level_1)
 
     rig_init(&r);
     rig_close(&r);
-    r.opt.level = 1;
+    r.opt.without_journal = true;
     rig_crash(&r, start_moved);
+    set_ledger_version(&r, 1);
     rig_crash(&r, recovered);
     rig_open(&r);
     l = rig_log(&r, LOG_MAIN, dir, 1);

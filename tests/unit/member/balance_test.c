@@ -45,7 +45,7 @@ static int create(unsigned number, uint32_t partitions, struct topo_placement pl
 
     be32_put(t.uuid, number);
     topo_cmd_topic_create(&b, &t);
-    topo_cmd_add_placement(&b, &world.s.v, &placement);
+    topo_cmd_add_placement(&b, &placement);
     return world_apply(&b);
 }
 

@@ -13,10 +13,9 @@ static void set_persistence(const char *value)
     cr_assert_eq(world_apply(&command), 0);
 }
 
-static void form(uint32_t level)
+static void form(void)
 {
     world_new(2);
-    world.level = world.s.v.level = level;
     world_nodes(3);
     world_place();
     set_persistence("none");
@@ -59,7 +58,7 @@ static uint32_t elect(void)
 
 static void begin_wait(void)
 {
-    form(EMPTY_REPLICAS_LEVEL);
+    form();
     restart_two_and_stall_node_1(false);
     cr_assert_eq(elect(), 0);
 }
@@ -113,7 +112,7 @@ Test(empty_replica, an_administrator_elects_the_replica_with_all_committed_recor
 
 Test(empty_replica, a_majority_that_lost_power_waits_too)
 {
-    form(EMPTY_REPLICAS_LEVEL);
+    form();
     restart_two_and_stall_node_1(true);
     world.ends[2] = 100;
     world.ends[3] = 200;
@@ -126,7 +125,7 @@ Test(empty_replica, a_partition_without_keys_does_not_wait)
 {
     struct buf command = {0};
 
-    form(EMPTY_REPLICAS_LEVEL);
+    form();
     topo_cmd_key_layout(&command, &world.s.v, &(struct key_layout){.primary = true});
     cr_assert_eq(world_apply(&command), 0);
     restart_two_and_stall_node_1(false);
@@ -136,15 +135,8 @@ Test(empty_replica, a_partition_without_keys_does_not_wait)
 
 Test(empty_replica, persistent_keys_need_no_wait)
 {
-    form(EMPTY_REPLICAS_LEVEL);
+    form();
     set_persistence("log");
-    restart_two_and_stall_node_1(false);
-    cr_assert_eq(world_at(0)->leader, 3);
-}
-
-Test(empty_replica, a_lower_feature_level_elects_like_older_nodes)
-{
-    form(EMPTY_REPLICAS_LEVEL - 1);
     restart_two_and_stall_node_1(false);
     cr_assert_eq(world_at(0)->leader, 3);
 }

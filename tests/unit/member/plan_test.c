@@ -549,7 +549,6 @@ Test(power_cut, a_whole_copy_that_came_back_first_leads_before_an_empty_one, .fi
 
 Test(power_cut, who_was_only_killed_leads_though_it_left_the_sets_first, .init = three, .fini = world_free)
 {
-    world.s.v.level = world.level = 2; /* where last_known does not remember it */
     world_enter(1, "", false);
     world_enter(2, "", true);
     world_enter(3, "", true);

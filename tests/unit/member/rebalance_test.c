@@ -107,17 +107,6 @@ Test(moves, the_only_copies_leave_a_node_that_retires, .fini = world_free)
     cr_assert_eq(world_replicas_of(2), 0);
 }
 
-Test(moves, balance_leaves_single_copies_alone_until_all_nodes_sync_an_heirs, .fini = world_free)
-{
-    placed(32, 2, 1);
-    world.s.v.level = world.level = 4;
-    world_nodes(1);
-    cr_assert_eq(world.s.v.level, 4);
-    cr_assert_eq(copies_until_settled(), 0);
-    world.s.v.level = 5;
-    cr_assert_gt(copies_until_settled(), 0);
-}
-
 Test(moves, a_successor_gets_all_replicas_and_nobody_else_any, .fini = world_free)
 {
     unsigned had;

@@ -39,8 +39,6 @@ Test(replacement, needs_an_unambiguous_name, .fini = world_free)
     enter_as_pod_0(101);
     cr_assert_not(matches("10.0.0.1:1", "pod-0", "10.0.0.2:1"));
     cr_assert(matches("10.0.0.1:1", "pod-0", "10.0.0.1:1"));
-    world.s.v.level = NODE_REPLACEMENT_LEVEL - 1;
-    cr_assert_not(matches("10.0.0.1:1", "pod-0", "10.0.0.1:1"));
 }
 
 Test(replacement, waits_for_copies_keeps_a_last_copy_and_ends_when_the_node_returns)

@@ -43,7 +43,7 @@ uint32_t world_enter(uint32_t id, const char *rack, bool unclean)
 {
     struct buf b = {0};
     uint32_t me = id == 0 ? world.nodes + 1 : id;
-    struct topo_node n = {.id = id, .level = world.level != 0 ? world.level : EFFECT_LEVEL_MAX, .unclean = unclean, .name = slice_str("n"), .rack = slice_str(rack)};
+    struct topo_node n = {.id = id, .level = EFFECT_LEVEL_MAX, .unclean = unclean, .name = slice_str("n"), .rack = slice_str(rack)};
 
     memset(n.uuid, (int)me, 16);
     topo_cmd_node_enter(&b, &n, false);

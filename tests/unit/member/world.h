@@ -18,7 +18,6 @@ struct world {
     uint64_t now_ms;
     unsigned nodes;
     uint32_t partitions;
-    uint32_t level; /* of nodes that enter; 0: the newest */
     int64_t ends[WORLD_NODES + 1]; /* of every partition's main log at a node; -1: not known */
 };
 extern struct world world;

@@ -239,23 +239,6 @@ Test(letters, a_queue_without_any_has_no_state_for_them)
     cr_assert_null(q->extra);
 }
 
-Test(letters, none_is_written_below_level_3)
-{
-    struct log_store_options older = {.data_dir = f.dir, .fsync = LOG_FSYNC_NEVER, .level = 2};
-    struct queue *q;
-
-    fixture_close(&f);
-    cr_assert_eq(log_store_open(&older, NULL, &f.store), 0);
-    f.table = queue_table_new(&(struct queue_table_options){.data_dir = f.dir, .store = f.store});
-    spec.dead_letters = false;
-    spec.counts_returns = true;
-    q = source();
-    publish_with(&f, q, 0, 0, 1000);
-    settle_next(q, QUEUE_REQUEUE);
-    cr_assert_eq(queue_ready(q), 1);
-    cr_assert_null(q->extra);
-}
-
 Test(letters, once_each_through_crashes_and_lost_answers)
 {
     static uint8_t dead[NUMBERS], seen[NUMBERS];

@@ -332,7 +332,6 @@ bool bus_reply_interim(struct bus *b, struct bus_request *q, struct slice payloa
 {
     bool sent;
 
-    CHECK(b->sim->level >= PIPELINING_LEVEL);
     pthread_mutex_lock(&lock);
     sent = !broken(q->to, q->from);
     if (sent) {
@@ -347,25 +346,12 @@ bool bus_reply_interim(struct bus *b, struct bus_request *q, struct slice payloa
     return sent;
 }
 
-/* Rule 10: an older peer would end the connection. */
-static void check_level(const struct bus *b, enum bus_type type)
-{
-    static const uint8_t since[128] = {
-#define X(name, number, channel, since_level, text) [number] = since_level,
-#include "cluster/bus/messages.def"
-#undef X
-    };
-
-    CHECK(since[type] != 0 && since[type] <= b->sim->level);
-}
-
 void bus_call(struct bus *b, uint32_t node_id, enum bus_type type, struct slice payload, uint32_t timeout_ms, struct bus_call *c)
 {
     struct bus_request *q = mem_zalloc(sizeof(*q));
     struct bus *to;
 
     (void)timeout_ms;
-    check_level(b, type);
     q->from = b;
     q->call = c;
     q->worker = c->worker;
@@ -402,7 +388,6 @@ bool bus_send(struct bus *b, uint32_t node_id, enum bus_type type, struct slice 
     struct bus_request *q;
     struct bus *to;
 
-    check_level(b, type);
     pthread_mutex_lock(&lock);
     to = current[node_id];
     if (to == NULL || broken(b, to)) {

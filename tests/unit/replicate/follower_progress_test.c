@@ -458,8 +458,7 @@ Test(session, who_lacks_what_is_committed_does_not_join)
     end(&f);
 }
 
-/* The former leader may have committed more than this one knows. With mixed versions, no fsync is awaited that
- * would cover those records too. */
+/* The former leader may have committed more than this one knows. */
 Test(session, who_lacks_what_the_leader_inherited_does_not_join)
 {
     struct speaker f;
@@ -467,7 +466,6 @@ Test(session, who_lacks_what_the_leader_inherited_does_not_join)
     int32_t last;
 
     sim_init(&s, 3, 1);
-    s.level = ACK_SYNCED_LEVEL - 1;
     s.lag_max_ms = 60000;
     sim_begin(&s, 3);
     begin_at(&f, 1);
@@ -488,7 +486,7 @@ Test(session, who_lacks_what_the_leader_inherited_does_not_join)
         cr_assert(!sim_is_insync(&s, 0, f.node));
         sim_nap();
     }
-    cr_assert(SIM_WAIT((tell(&f, f.session, -1, inherited, last, 0), sim_is_insync(&s, 0, f.node))));
+    cr_assert(SIM_WAIT((tell(&f, f.session, -1, inherited, last, inherited), sim_is_insync(&s, 0, f.node))));
     end(&f);
 }
 

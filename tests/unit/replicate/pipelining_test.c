@@ -114,15 +114,3 @@ Test(pipelining, a_reader_on_one_follower_ends_it_for_all)
     cr_assert_eq(interim_replies(), before);
     finish();
 }
-
-Test(pipelining, older_nodes_get_no_interim_responses)
-{
-    s.level = PIPELINING_LEVEL - 1;
-    sim_begin(&s, 3);
-    for (int i = 0; i < 100; i++) {
-        write_one();
-        sim_nap();
-    }
-    cr_assert_eq(interim_replies(), 0);
-    finish();
-}

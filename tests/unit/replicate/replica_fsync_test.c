@@ -7,16 +7,11 @@
 #include "base/features.h"
 #include "sim.h"
 
-enum { PATIENCE_US = 2000000 }; /* after which a disk that hangs holds up no change of the in-sync set */
-
 static struct sim s;
-static bool mixed_versions;
 
 static void begin(uint32_t nodes, enum log_fsync fsync)
 {
     sim_init(&s, nodes, 1);
-    if (mixed_versions)
-        s.level = ACK_SYNCED_LEVEL - 1;
     s.fsync = fsync;
     s.sync_ms = 3600000;
     s.lag_max_ms = 60000;
@@ -128,12 +123,6 @@ Test(synced, with_flush_ms_a_follower_syncs_what_it_copied)
     sim_end(&s);
 }
 
-Test(synced, with_mixed_versions_a_successor_has_synced_what_was_answered)
-{
-    mixed_versions = true;
-    cr_assert_eq(synced_by_successor("flush.messages"), 1);
-}
-
 Test(synced, with_flush_messages_a_successor_has_synced_what_was_answered)
 {
     cr_assert_eq(synced_by_successor("flush.messages"), 1);
@@ -142,37 +131,6 @@ Test(synced, with_flush_messages_a_successor_has_synced_what_was_answered)
 Test(synced, by_default_a_handover_waits_for_no_disk)
 {
     cr_assert_eq(synced_by_successor("min.insync.replicas"), 0);
-}
-
-static void pass(void *mutex)
-{
-    pthread_mutex_lock(mutex);
-    pthread_mutex_unlock(mutex);
-}
-
-/* In the set it is remembered no more, and a move may drop it. */
-Test(synced, a_former_leader_joins_again_when_its_successor_has_synced)
-{
-    static pthread_mutex_t disk = PTHREAD_MUTEX_INITIALIZER;
-    uint64_t since;
-    bool early;
-
-    mixed_versions = true;
-    begin(3, LOG_FSYNC_ALWAYS);
-    commit_one();
-    log_store_set_cut(s.node[2].store, pass, pass, &disk);
-    pthread_mutex_lock(&disk);
-    since = clock_mono_us();
-    sim_fence(&s, 1, false);
-    cr_assert(SIM_WAIT(leads(2)));
-    sim_activate(&s, 1);
-    for (int i = 0; i < 400 && sim_has_last_known(&s, 0); i++)
-        sim_nap();
-    early = !sim_has_last_known(&s, 0) && clock_mono_us() - since < PATIENCE_US;
-    pthread_mutex_unlock(&disk);
-    cr_assert(!early);
-    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 1)));
-    sim_end(&s);
 }
 
 /* After a power cut the only member of the set leads again and asks nobody (R29). */

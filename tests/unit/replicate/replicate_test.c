@@ -814,23 +814,6 @@ Test(replicate, queues_in_memory_do_not_come_back_when_a_handover_was_given_up)
     sim_end(&s);
 }
 
-/* Nodes of level 2 know no QUEUE_CARRY: they are handed over to as ever, without queues in memory. */
-Test(replicate, below_level_3_a_handover_says_nothing_new)
-{
-    uint32_t leader, to;
-
-    sim_init(&s, 3, 1);
-    s.level = 2;
-    sim_begin(&s, 3);
-    cr_assert(SIM_WAIT(sim_insync(&s, 0) == 3));
-    cr_assert_eq(in_memory(10), 10);
-    leader = leader_of("k");
-    to = other(leader);
-    hand_over(leader, to);
-    cr_assert(SIM_WAIT(in_memory(0) == 0));
-    sim_end(&s);
-}
-
 Test(replicate, who_leaves_hands_everything_over_first)
 {
     sim_init(&s, 3, 8);

@@ -26,7 +26,6 @@ struct sim_node {
 struct sim {
     char dir[64];
     uint32_t nodes, partitions;
-    uint32_t level; /* the topology's feature level; default the newest. No message that came later may be sent */
     uint32_t lag_max_ms;
     enum log_fsync fsync;
     uint32_t sync_ms;

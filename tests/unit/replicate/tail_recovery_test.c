@@ -42,10 +42,9 @@ static void leads_with(uint32_t node, const char *value)
     cr_assert_str_eq(found, value);
 }
 
-static void begin(uint32_t level)
+static void begin(void)
 {
     sim_init(&s, 3, 1);
-    s.level = level;
     s.lag_max_ms = 60000;
     s.segment_bytes = 128 << 10;
     sim_begin(&s, 3);
@@ -103,9 +102,9 @@ static void leave_only_a_snapshot(uint32_t leader)
     cr_assert_eq(log_last_epoch(log_at(3)), -1);
 }
 
-static void old_tail_meets_a_snapshot(uint32_t level)
+Test(glean, an_old_tail_does_not_continue_a_snapshot)
 {
-    begin(level);
+    begin();
     stop_with_a_tail(1, "lost", 200);
     sim_fence(&s, 1, false);
     leave_only_a_snapshot(2);
@@ -118,19 +117,9 @@ static void old_tail_meets_a_snapshot(uint32_t level)
     end_equal();
 }
 
-Test(glean, an_old_tail_does_not_continue_a_snapshot)
-{
-    old_tail_meets_a_snapshot(EFFECT_LEVEL_MAX);
-}
-
-Test(glean, nor_where_the_record_remembers_nobody)
-{
-    old_tail_meets_a_snapshot(2);
-}
-
 Test(glean, the_last_leaders_tail_continues_a_snapshot)
 {
-    begin(EFFECT_LEVEL_MAX);
+    begin();
     leave_only_a_snapshot(1);
     stop_with_a_tail(1, "answered", 1);
     sim_stop(&s, 2);
@@ -144,7 +133,7 @@ Test(glean, the_last_leaders_tail_continues_a_snapshot)
 
 Test(glean, what_a_failover_lost_stays_lost_though_nothing_was_written_since)
 {
-    begin(EFFECT_LEVEL_MAX);
+    begin();
     stop_with_a_tail(1, "lost", 1);
     sim_fence(&s, 1, false);
     leads_with(2, "first");
@@ -161,7 +150,7 @@ Test(glean, what_a_failover_lost_stays_lost_though_nothing_was_written_since)
 /* Node 1 commits its tail of epoch 1 in a later leadership, in which it writes nothing. */
 Test(glean, a_committed_tail_is_not_cut_for_a_later_epoch)
 {
-    begin(2);
+    begin();
     sim_stop(&s, 3);
     sim_fence(&s, 3, false);
     stop_with_a_tail(1, "committed", 1);
@@ -197,7 +186,7 @@ Test(glean, a_deposed_replica_takes_nothing_of_its_successor)
 {
     struct mail pause = {.deliver = pause_worker};
 
-    begin(EFFECT_LEVEL_MAX);
+    begin();
     for (uint32_t node = 1; node <= 3; node++)
         sim_stop(&s, node);
     fence_in_order(1, 2, 3);

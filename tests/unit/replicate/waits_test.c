@@ -266,23 +266,6 @@ Test(waits, the_synced_offset_waits_for_the_leaders_disk)
     sim_end(&s);
 }
 
-/* With mixed versions, no follower's fsync implies the commit. */
-Test(waits, the_synced_offset_waits_for_the_commit)
-{
-    int64_t end;
-
-    init();
-    s.level = ACK_SYNCED_LEVEL - 1;
-    sim_begin(&s, 3);
-    sim_isolate(&s, 3, true);
-    end = write_one();
-    fsync_on(1, end);
-    cr_assert_not(is_synced(end));
-    sim_isolate(&s, 3, false);
-    cr_assert(SIM_WAIT(is_synced(end)));
-    sim_end(&s);
-}
-
 Test(waits, the_synced_offset_waits_for_an_eligible_replica)
 {
     int64_t end;

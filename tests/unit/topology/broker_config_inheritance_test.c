@@ -138,16 +138,13 @@ Test(defaults, a_longer_retention_of_the_cluster_outlasts_the_values_of_its_node
     topo_state_free(&s);
 }
 
-Test(defaults, below_their_level_none_is_inherited_or_shared)
+Test(defaults, below_their_level_none_is_inherited)
 {
     struct topo_state s = {.self = 1};
-    struct identity restored;
 
     form(&s);
     s.v.level = 6;
     set(&s, 1, "retention.ms", "1");
     cr_assert_eq(number_on(&s, 1, "retention.ms"), 0);
-    topo_from_backup(&s, &restored);
-    cr_assert_null(topo_config(&s.v, "kafka_broker.0").data);
     topo_state_free(&s);
 }

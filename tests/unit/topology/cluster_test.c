@@ -8,6 +8,7 @@
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
+#include "node_register.h"
 
 #define PARTITIONS 12
 
@@ -785,7 +786,7 @@ Test(cluster, a_queue_remembers_whether_it_is_older_than_level_3, .init = three,
         topo_cmd_queue_declare(&b, &q);
         cr_assert_eq(apply(), 0);
     }
-    s.v.level = 3;
+    s.v.level = EFFECT_LEVEL_MAX;
     topo_state_encode(&s.v, &snapshot);
     cr_assert_eq(topo_state_decode(&copy, buf_slice(&snapshot)), 0);
     cr_assert_not(topo_queue_find(&copy.v, q.vhost, SLICE_LIT("old"))->of_level_3);

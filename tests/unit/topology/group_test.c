@@ -564,7 +564,7 @@ static void on_the_others(void (*fn)(struct worker *w, void *arg))
     }
 }
 
-static void as_with_an_older_node(struct worker *w, void *arg)
+static void set_level_2(struct worker *w, void *arg)
 {
     (void)w;
     ((struct topology_store *)arg)->state.v.level = 2;
@@ -589,25 +589,30 @@ static void form_and_settle(void)
         eventually(knows(i, id));
 }
 
-/* An older build stops at a command that it does not know, though it would have no effect. */
-Test(group, what_is_above_the_level_does_not_get_into_the_log, .init = setup, .fini = teardown)
+static uint32_t level_of(unsigned i)
 {
-    struct topo_exchange delayed = {.vhost = SLICE_LIT("/"), .name = SLICE_LIT("x"), .type = TOPO_DELAYED};
-    struct topology_proposal p = {0};
+    uint32_t level = topology_pin(nodes[i].topology)->level;
+
+    topology_unpin(nodes[i].topology);
+    return level;
+}
+
+/* The followers wait for the controller, which has the old level last. */
+Test(group, an_older_cluster_accepts_no_command_before_its_upgrade, .init = setup, .fini = teardown)
+{
+    uint64_t id;
 
     form_and_settle();
-    lagging = NODES;
-    on_the_others(as_with_an_older_node);
-    for (unsigned i = 0; i < 2 * NODES; i++) {
-        buf_clear(&p.command);
-        if (i < NODES)
-            topo_cmd_vhost_trace(&p.command, SLICE_LIT("/"), true);
-        else
-            topo_cmd_exchange_declare(&p.command, &delayed);
-        cr_assert_eq(topology_propose_wait(nodes[i % NODES].topology, &p), ERR_UNSUPPORTED);
-        cr_assert_eq(p.seq, 0, "it was sent");
+    for (lagging = 0; group(lagging).leader != topology_node_id(nodes[lagging].topology);)
+        lagging++;
+    on_the_others(set_level_2);
+    cr_assert_eq(declare((lagging + 1) % NODES, "early", &id), ERR_NO_LEADER);
+    worker_run(workers_extra(nodes[lagging].workers, 0), set_level_2, nodes[lagging].topology);
+    eventually(declare((lagging + 1) % NODES, "late", &id) == 0);
+    for (unsigned i = 0; i < NODES; i++) {
+        eventually(knows(i, id));
+        cr_assert_eq(level_of(i), EFFECT_LEVEL_MAX);
     }
-    buf_fini(&p.command);
 }
 
 static bool visible_at_answer;
@@ -818,17 +823,6 @@ Test(group, what_a_snapshot_holds_already_is_done_once, .init = setup, .fini = t
     cr_assert_eq(err, 0, "%s", err_text(err));
 }
 
-Test(group, what_a_snapshot_of_an_older_cluster_may_hold_is_unknown, .init = setup, .fini = teardown)
-{
-    int err;
-
-    form_and_settle();
-    for (unsigned i = 0; i < NODES; i++)
-        worker_run(workers_extra(nodes[i].workers, 0), as_with_an_older_node, nodes[i].topology);
-    err = answer_behind_a_snapshot();
-    cr_assert_eq(err, ERR_TIMEOUT, "%s", err_text(err));
-}
-
 Test(group, a_restarted_node_catches_up_and_a_late_one_joins, .init = setup, .fini = teardown)
 {
     uint64_t id;
@@ -850,7 +844,7 @@ static void expect_to_wait_for_upgrade(unsigned i)
 {
     nodes[i].is_older = true;
     node_open(i);
-    eventually(strstr(group(i).text, "upgrade the older node") != NULL);
+    eventually(strstr(group(i).text, "stop all nodes and start the new build") != NULL);
     cr_assert_eq(topology_node_id(nodes[i].topology), 0);
     node_close(i);
     nodes[i].is_older = false;

@@ -19,7 +19,9 @@
 #include "cluster/topology/state.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/topic_move.h"
+#include "cluster/topology/upgrade.h"
 #include "log/effect.h"
+#include "node_register.h"
 
 static const uint8_t uuid[16] = "0123456789abcde";
 
@@ -120,6 +122,7 @@ static void encode(enum topo_command kind, struct buf *b)
         topo_cmd_topic_move(b, &(struct topic_move_step){MOVE_SWITCH, 0, 1, 1, 1, &(struct topic_move_entry){1, 0, set}, 1});
         break;
     case TOPO_CMD_LINK_UPDATE: topo_cmd_link_update(b, &(struct cluster_link){.name = "dr", .role = LINK_STANDBY}, s); break;
+    case TOPO_CMD_UPGRADE: topo_cmd_upgrade(b, 15); break;
     case TOPO_CMD_PARTITION_DAMAGED: topo_cmd_partition_damaged(b, 1, 1, 0); break;
     }
     /* clang-format on */
@@ -146,7 +149,7 @@ static void form(struct topo_state *s)
 {
     apply(s, TOPO_CMD_FORM);
     apply(s, TOPO_CMD_NODE_ENTER);
-    s->v.level = EFFECT_LEVEL_MAX; /* the node of the examples stays at 3, so that their sums do */
+    s->v.level = FEATURE_LEVEL_MIN; /* the node of the examples stays at 3, so that their sums do */
     apply(s, TOPO_CMD_CONFIG_PUT);
     apply(s, TOPO_CMD_TOPIC_CREATE);
 }
@@ -248,10 +251,9 @@ static const struct {
     {TOPO_CMD_SPLIT_STEP, 0x00f2f2e6},
     {TOPO_CMD_TOPIC_MOVE, 0x0fe389f2},
     {TOPO_CMD_LINK_UPDATE, 0xc52d511e},
+    {TOPO_CMD_UPGRADE, 0x7dddffaa},
 };
-static const uint32_t snapshots[EFFECT_LEVEL_MAX + 1] = {
-    0,          0x5f5e52a2, 0x02c2bd3e, 0xfd1c8f37, 0xa1baf860, 0x5679f013, 0x4bd09e77, 0xbc139604,
-    0xd71f41f0, 0x20dc4983, 0x3d7527e7, 0xcab62f94, 0x0627fb2f, 0xf1e4f35c, 0xec4d9d38}; /* by level */
+static const uint32_t snapshots[EFFECT_LEVEL_MAX + 1] = {[14] = 0xec4d9d38, [15] = 0x1b8e954b}; /* by level */
 
 static uint32_t sum_of_snapshot(struct topo_state *s, uint32_t level)
 {
@@ -297,11 +299,9 @@ Test(command, what_is_written_stays_as_it_is)
                                              .routing_key = SLICE_LIT("key"),
                                              .args = SLICE_LIT("args")});
     cr_assert_eq(topo_state_apply(&s, buf_slice(&b), &(struct topo_result){0}), 0);
-    for (uint32_t level = 1; level <= EFFECT_LEVEL_MAX; level++) {
-        if (level == 4) {
-            s.v.level = level;
-            apply(&s, TOPO_CMD_USER_PUT_FOREIGN);
-        }
+    s.v.level = 4;
+    apply(&s, TOPO_CMD_USER_PUT_FOREIGN);
+    for (uint32_t level = FEATURE_LEVEL_MIN; level <= EFFECT_LEVEL_MAX; level++) {
         cr_expect_eq(sum_of_snapshot(&s, level), snapshots[level], "of level %u: 0x%08x", level,
                      sum_of_snapshot(&s, level));
     }

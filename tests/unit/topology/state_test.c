@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/state.h"
+#include "node_register.h"
 
 static struct topo_state s;
 static struct buf b;

@@ -21,7 +21,7 @@ static void form(struct topo_state *s)
 
     topo_cmd_form(&b, (const uint8_t[16]){1}, 2, 1, (const uint8_t[16]){2});
     cr_assert_eq(apply(s, &b), 0);
-    s->v.level = TOPO_STREAM_LEVEL;
+    s->v.level = FEATURE_LEVEL_MIN;
     topo_cmd_vhost_add(&b, SLICE_LIT("a.b"));
     cr_assert_eq(apply(s, &b), 0);
 }

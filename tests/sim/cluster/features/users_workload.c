@@ -124,7 +124,7 @@ static bool has_property(const struct topology *v, struct slice name, enum prope
         [HAS_KAFKA_ACL] = user_has_kafka_rules(v, name),
         [REDIS_ONLY] = user_is_redis_only(u),
         [DISABLED] = u != NULL && topo_user_has_rule(u, SLICE_LIT("off")),
-        [RECORDED_AS_DELETED] = topo_user_left_rules(v, name),
+        [RECORDED_AS_DELETED] = topo_user_deletion(v, name) == USER_DELETED,
     };
 
     return has[p];
