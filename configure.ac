@@ -1,6 +1,6 @@
 dnl GoMsg: one server for Redis, Kafka and RabbitMQ clients.
 AC_PREREQ([2.71])
-AC_INIT([gomsg],[0.14.0])
+AC_INIT([gomsg],[0.15.0])
 AC_CONFIG_SRCDIR([src/base/err.h])
 AC_CONFIG_AUX_DIR([build-aux])
 AC_CONFIG_MACRO_DIRS([m4])

@@ -1,7 +1,7 @@
 dist_man_MANS += %D%/gomsgctl.1 %D%/gomsgd.8 %D%/gomsg-events.7 %D%/gomsg.yaml.5
 
 # The manual pages refer to docs/. Its files are found at installation, so a new page needs no entry here.
-dist_doc_DATA += README.md ARCHITECTURE.md CONTRIBUTING.md
+dist_doc_DATA += README.md CHANGELOG.md ARCHITECTURE.md CONTRIBUTING.md
 list_docs = cd $(srcdir) && find docs \( -name '.*' -o -name node_modules -o -name venv -o -name target \) \
 	-prune -o -type f -print
 .PHONY: install-manual uninstall-manual
