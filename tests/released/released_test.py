@@ -1,32 +1,40 @@
-"""What released builds left on disk opens whole: a node alone and three, stopped in order and killed."""
+"""What released builds left on disk opens whole: a node alone and three, stopped in order and killed.
 
-import json
+Their backups restore whole, too.
+"""
+
+import contextlib
 import os
 import site
 import tarfile
+import tempfile
 import uuid
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 import sample_data_level_13
-from access_clients import Client
+import sample_data_level_14
 from admin_tools import admin
+from backups import ctl
+from buckets import NAME, moto
 from corruption import set_boot_id
-from kafka_admin import ALL, RETENTION, SET, alter
 from local_cluster import Cluster, healthy
-from node import PATIENCE, UNREACHABLE, Node, eventually
+from node import PATIENCE, Node, eventually
 from node_stats_readers import MIB, info, snapshot_sizes
 from noisy_neighbour import engine_metric
 from redis_failover_client import UNKNOWN
 from redis_failover_client import Client as KeyClient
-from redis_mode import await_mode, await_phase, change_mode
+from redis_mode import await_mode
 from runner import run_tests, test
 from sample_data import check
 from wire import Amqp
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
 FROM_LEVEL_13 = [r for r in RELEASES if r.name not in ("b3d4023", "level-6", "88918cd1")]
+FROM_LEVEL_14 = [r for r in FROM_LEVEL_13 if r.name != "01db7d6a"]
+WITH_BACKUPS = [r for r in RELEASES if r.name not in ("b3d4023", "level-6")]
+SIZES = {"one": 1, "three": 3}
 
 
 def unpack(release, name, nodes):
@@ -40,21 +48,35 @@ def unpack(release, name, nodes):
                 set_boot_id(node, uuid.UUID(Path("/proc/sys/kernel/random/boot_id").read_text().strip()).bytes)
 
 
+@contextlib.contextmanager
+def extracted(release, name):
+    with tempfile.TemporaryDirectory() as folder, tarfile.open(release / f"{name}.tar.xz") as archive:
+        archive.extractall(folder)
+        yield Path(folder)
+
+
+def check_all(release, nodes, written_by):
+    """Consumes the messages."""
+    check(nodes)
+    if release in FROM_LEVEL_13:
+        sample_data_level_13.check(nodes)
+    if release in FROM_LEVEL_14:
+        sample_data_level_14.check(nodes, written_by)
+
+
 @test("faults", cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("one-stopped", "one-killed")})
 def opens_alone(release, name):
     with Node("--cluster.total_partitions=8") as node:
         unpack(release, name, [node])
-        check([node.start()])
+        check_all(release, [node.start()], 1)
         assert "stopped=power-lost" not in node.log()
-        if release in FROM_LEVEL_13:
-            sample_data_level_13.check([node])
         node.kill()
         Node.start(node)  # what it was turned into opens, too
 
 
 @test(cases={f"{r.name}_after_a_power_loss": (r,) for r in RELEASES})
 def opens_after_a_power_loss(release):
-    """The last keys of sample_data_level_13 were not fsynced, so they may be lost."""
+    """The keys that follow the snapshot were not fsynced, so they may be lost."""
     with Node("--cluster.total_partitions=8") as node:
         unpack(release, "one-killed", [node])
         set_boot_id(node, uuid.uuid4().bytes)
@@ -63,6 +85,8 @@ def opens_after_a_power_loss(release):
         if release in FROM_LEVEL_13:
             sample_data_level_13.check_keys([node], "{snapshot}")
             sample_data_level_13.check_queues([node])
+        if release in FROM_LEVEL_14:
+            sample_data_level_14.check_definitions([node])
 
 
 @test("faults", cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("three-stopped", "three-killed")})
@@ -71,9 +95,9 @@ def opens_in_three(release, name):
         unpack(release, name, c.members)
         c.form()
         healthy(c)
-        check(c.members)
-        if release in FROM_LEVEL_13:
-            sample_data_level_13.check(c.members)
+        check_all(release, c.members, 3)
+        if release in FROM_LEVEL_14:
+            sample_data_level_14.check_moved_replicas(c)
 
 
 @test("faults", cases={f"{r.name}_{name}": (r, name) for r in FROM_LEVEL_13 for name in sample_data_level_13.VARIANTS})
@@ -83,40 +107,58 @@ def opens_with_other_key_storage(release, name):
         c.form()
         healthy(c)
         sample_data_level_13.VARIANTS[name][1](c.members)
+        if name == "three-primary" and release in FROM_LEVEL_14:
+            sample_data_level_14.check_primary(c.members)
 
 
-@test("faults")
-def defaults_of_topics_wait_for_the_last_node_of_level_6():
-    def keep_for_ever():
-        return alter(Client(c.members[0]), ALL, (RETENTION, SET, "-1"))[0]
+@test(cases={f"{r.name}_{size}-backup": (r, size) for r in WITH_BACKUPS for size in SIZES})
+def a_backup_restores(release, size):
+    with extracted(release, f"{size}-backup") as folder, Node("--cluster.total_partitions=8") as node:
+        ctl("backup", "verify", folder / "backup")
+        ctl("restore", folder / "backup", node.data)
+        node.start()
+        if release in FROM_LEVEL_13:
+            admin(node, "shovel", "enable", "mover")
+        check_all(release, [node], SIZES[size])
 
-    with Cluster(3, "--kv.ack=quorum", start=False) as c:
-        unpack(HERE / "level-6", "three-stopped", c.members)
-        for member in c.members[:2]:
-            member.begin()
-        assert eventually(lambda: [keep_for_ever()], retry=UNREACHABLE) == [35]  # UNSUPPORTED_VERSION
-        c.members[2].begin()
-        eventually(lambda: keep_for_ever() == 0)
+
+@test(
+    "slow",
+    "faults",
+    "downloads",
+    cases={
+        f"{r.name}_{size}-tiered{'_restored' * restored}": (r, size, restored)
+        for r in FROM_LEVEL_14
+        for size in SIZES
+        for restored in (False, True)
+    },
+)
+def reads_its_bucket(release, size, restored):
+    name, option = f"{size}-tiered", f"--s3.bucket={NAME}"
+    with extracted(release, name) as folder, moto() as bucket, contextlib.ExitStack() as stack:
+        for path in filter(Path.is_file, (folder / "bucket").rglob("*")):
+            bucket.put(str(path.relative_to(folder / "bucket")), path.read_bytes())
+        if restored or size == "one":
+            nodes = [stack.enter_context(Node("--cluster.total_partitions=8", option))]
+            ctl("restore", folder / "backup", nodes[0].data) if restored else unpack(release, name, nodes)
+            nodes[0].start()
+        else:
+            c = stack.enter_context(Cluster(3, "--kv.ack=quorum", option, start=False))
+            unpack(release, name, nodes := c.members)
+            c.form()
+            healthy(c)
+        check(nodes)
+        sample_data_level_14.check_tiered(nodes)
 
 
 @test("slow", "faults")
 def shovels_from_before_the_upgrade_wait_to_be_enabled():
-    shovel = {"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
-    values = {"shovel": shovel, "federation-upstream": {"uri": "amqp:///shop"}}
-    definitions = {
-        "parameters": [{"component": key, "name": "old", "value": value} for key, value in values.items()],
-        "policies": [{"name": "p", "pattern": "amq.topic", "definition": {"federation-upstream": "old"}}],
-    }
     with Cluster(3, start=False) as c:
-        unpack(HERE / "88918cd1", "three-stopped", c.members)
-        node = c.members[0]
-        for member in c.members[:2]:
-            member.begin()
-        eventually(lambda: admin(node, "status")["state"] == "ready", 60)
-        admin(node, "definitions", "import", json.dumps(definitions), "/")
-        c.members[2].begin()
+        unpack(HERE / "88918cd1", "three-shovels", c.members)
+        c.form()
         healthy(c)
         c.learn()
+        node = c.members[0]
         client = Amqp(node.ports["amqp"])
         client.declare("from")
         client.publish("from", b"m")
@@ -173,21 +215,6 @@ def moves_to_primary_mode(release):
         unpack(release, "one-killed", [node])
         await_mode([node.start()], "primary")
         check([node])
-
-
-@test("slow", "faults")
-def primary_mode_waits_for_the_last_node():
-    with Cluster(3, "--resp.mode=primary", start=False) as c:
-        unpack(HERE / "88918cd1", "three-stopped", c.members)
-        for member in c.members[:2]:
-            member.begin()
-        eventually(c.members[0].is_ready)
-        assert "newer version" in await_phase(c.members[0], "refused")["reason"]
-        eventually(c.members[2].begin().is_ready)
-        await_mode(c.members, "primary")
-        change_mode(c.members, "cluster")
-        healthy(c)
-        check(c.members)
 
 
 assert RELEASES

@@ -2,6 +2,7 @@
 
 import json
 import site
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -123,6 +124,7 @@ def fill(nodes: list[Any]) -> None:
     joined = at_coordinator(nodes, lambda k: [Member(k, "m", STREAMS_TOPOLOGY, "app").beat()])
     assert joined == [0]
     fill_queues(nodes[0])
+    time.sleep(2)  # no reply waits for the fsync of a failed delivery, which log.fsync_interval causes
     fill_keys(nodes, "{log}")
 
 
