@@ -1,4 +1,4 @@
-"""Fault 27: the recipe of docs/operate/upgrade.md, from a release to this build, with a way back in between.
+"""Fault 27: the recipe of docs/operate/upgrade.md, from the previous release to this build, with a rollback.
 
 tests/released/upgrade looks at the formats that a mixed cluster writes; this is about what its clients notice.
 """
@@ -16,9 +16,6 @@ from server_checks import expect_errors
 
 # What sends a client elsewhere. AMQP has no redirect: a node that stops closes its connections with 320.
 REDIRECTS = re.compile(r"NOT_LEADER_OR_FOLLOWER|NOT_COORDINATOR|COORDINATOR_LOAD_IN_PROGRESS|UNBLOCKED |320 ")
-# The first release closes AMQP connections without a word, and answers OffsetFetch v1 without NOT_COORDINATOR.
-OF_THE_RELEASE = {"amqp": re.compile(r"closed by the server|\[Errno (32|104)\]"), "group": re.compile("unpack_from")}
-CONFIG = {"kafka.group_initial_rebalance_delay": None}  # the first release does not know it
 
 
 def levels(r) -> set[int]:
@@ -40,15 +37,16 @@ def replace(r, node, program: str) -> None:
     r.goes_on("a node has another build")
 
 
-def only_redirects(r, since: float, until: float, known: dict) -> None:
+def only_redirects(r, since: float, until: float) -> None:
+    """Transactions record no reason for an abort, so only C9 checks them."""
     ops = [o for o in r.history.ops() if since <= o.start <= until and (o.note or o.outcome != OK)]
+    ops = [o for o in ops if o.protocol != "txn"]
     notes = collections.Counter((o.protocol, re.sub(r"[\d.]+:\d+", "NODE", o.note)) for o in ops)
     for (protocol, note), count in sorted(notes.items()):
-        fine = REDIRECTS.match(note) or (protocol in known and known[protocol].match(note))
-        (r.mark if fine else r.wrong)(f"27: {count} requests of {protocol} met: {note or 'nothing'}")
+        (r.mark if REDIRECTS.match(note) else r.wrong)(f"27: {count} requests of {protocol} met: {note or 'nothing'}")
 
 
-@proven_fault("27", "a rolling upgrade from --release, rolled back half way", config=CONFIG, release=True, timeout=30)
+@proven_fault("27", "a rolling upgrade from --release, rolled back half way", release=True, timeout=30)
 def rolling_upgrade(r) -> None:
     began, (was,) = time.monotonic(), levels(r)
     last = r.controller()
@@ -62,13 +60,12 @@ def rolling_upgrade(r) -> None:
     replace(r, last, new)
     newest = verb(last, "version")["feature_level"]
     r.expect(lambda: levels(r) == {newest}, f"the feature level rises to {newest}")
-    upgraded = r.mark(f"feature level {newest}")
+    r.mark(f"feature level {newest}")
     for node in r.others():  # as the next upgrade will go
         replace(r, node, new)
     ended = time.monotonic()
     r.sleep(1)  # requests that were under way
-    only_redirects(r, began, upgraded, OF_THE_RELEASE)
-    only_redirects(r, upgraded, ended, {})
+    only_redirects(r, began, ended)
     if newest > was:
         expect_errors("the data directory is refused")
         one.stop()

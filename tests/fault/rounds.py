@@ -94,7 +94,7 @@ class Judge:
             own = fault.own or Own()
             if fault.own is not None or self.cluster is None or self.nodes < want:
                 self.fresh(want if fault.own is None else fault.nodes, own)
-            protocols = [p for p in self.options.protocols.split(",") if p != "txn" or not own.release]  # the first release has none
+            protocols = self.options.protocols.split(",")
             endpoints = {p: [(n.host, n.ports[p]) for n in self.cluster.nodes.values()] for p in ("resp", "kafka", "amqp")}
             load = Load(endpoints, history, seed=seed, lanes=self.options.lanes, name="f%d" % self.count, protocols=protocols, timeout=own.timeout,
                         wait=self.cluster.config["kv.ack"] != "quorum")
@@ -239,7 +239,7 @@ def main(argv=None):
     p.add_argument("--config", action="append", default=[], metavar="NAME=VALUE", help="an option of all nodes")
     p.add_argument("--alone", action="store_true", help="one node without a cluster: tries the rounds themselves out with faults 3, 5a and 20")
     p.add_argument("--release", metavar="BUILD", default=os.environ.get("GOMSG_RELEASE_BUILD"),
-                   help="build directory of an earlier release, for the upgrade; default: $GOMSG_RELEASE_BUILD")
+                   help="build directory of the previous release, for the upgrade; default: $GOMSG_RELEASE_BUILD")
     p.add_argument("--fresh", action="store_true", help="a new cluster for every fault")
     p.add_argument("--keep", action="store_true", help="keep the data directories of a cluster that failed")
     p.add_argument("--list", action="store_true")
