@@ -114,8 +114,6 @@ GM_NEED([CRYPTO],[libcrypto >= 3],[libssl-dev],[password hashes and node identit
 GM_NEED([SSL],[libssl >= 3 libcrypto],[libssl-dev],[TLS])
 dnl Every connection may have TLS, so nearly every program needs it.
 LIBS="$SSL_LIBS $LIBS"
-GM_NEED([CARES],[libcares >= 1.16],[libc-ares-dev],[name resolution])
-LIBS="$CARES_LIBS $LIBS"
 GM_NEED([PCRE2],[libpcre2-8],[libpcre2-dev],[the patterns of policies])
 dnl The topology reads its policies with these two, and nearly every program has a topology.
 LIBS="$PCRE2_LIBS $JANSSON_LIBS $LIBS"
