@@ -1,4 +1,4 @@
-/* Downloads a small document. libcurl_load must have succeeded. */
+/* Downloads a small document. Call libcurl_init first. */
 #ifndef GM_CLUSTER_LOGIN_HTTP_DOWNLOAD_H
 #define GM_CLUSTER_LOGIN_HTTP_DOWNLOAD_H
 

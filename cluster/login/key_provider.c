@@ -130,8 +130,7 @@ const char *key_provider_new(const struct key_provider_options *options, struct 
 
     if (error != NULL)
         return error;
-    if (!libcurl_load())
-        return LIBCURL_MISSING;
+    libcurl_init();
     p = mem_zalloc(sizeof(*p));
     p->options = *options;
     mutex_init(&p->mutex);

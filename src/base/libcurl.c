@@ -1,26 +1,13 @@
 #include "base/libcurl.h"
 
-#include <dlfcn.h>
 #include <openssl/crypto.h>
 
-struct libcurl libcurl;
+#include "base/check.h"
 
-bool libcurl_load(void)
+void libcurl_init(void)
 {
-    static bool loaded;
-    void *library;
-
-    if (loaded)
-        return true;
-    library = dlopen("libcurl.so.4", RTLD_NOW | RTLD_LOCAL);
     OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL); /* before libcurl initializes it */
-#define LOAD(name) ((libcurl.name = (__typeof__(libcurl.name))dlsym(library, "curl_" #name)) != NULL)
-    loaded = library != NULL && LOAD(global_init) && LOAD(easy_init) && LOAD(easy_setopt) &&
-             LOAD(easy_perform) && LOAD(easy_getinfo) && LOAD(easy_reset) && LOAD(easy_cleanup) &&
-             LOAD(easy_strerror) && LOAD(slist_append) && LOAD(slist_free_all) &&
-             libcurl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
-#undef LOAD
-    return loaded;
+    CHECK(curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK);
 }
 
 static int is_cancelled(void *cancel, curl_off_t expected, curl_off_t received, curl_off_t to_send,
@@ -35,16 +22,16 @@ static int is_cancelled(void *cancel, curl_off_t expected, curl_off_t received, 
 
 void libcurl_prepare(CURL *handle, const char *url, const char *ca, long timeout_ms, _Atomic bool *cancel)
 {
-    libcurl.easy_setopt(handle, CURLOPT_URL, url);
-    libcurl.easy_setopt(handle, CURLOPT_USERAGENT, "GoMsg");
-    libcurl.easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
-    libcurl.easy_setopt(handle, CURLOPT_TIMEOUT_MS, timeout_ms);
-    libcurl.easy_setopt(handle, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
-    libcurl.easy_setopt(handle, CURLOPT_NOPROGRESS, 0L);
-    libcurl.easy_setopt(handle, CURLOPT_XFERINFOFUNCTION, is_cancelled);
-    libcurl.easy_setopt(handle, CURLOPT_XFERINFODATA, cancel);
+    curl_easy_setopt(handle, CURLOPT_URL, url);
+    curl_easy_setopt(handle, CURLOPT_USERAGENT, "GoMsg");
+    curl_easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(handle, CURLOPT_TIMEOUT_MS, timeout_ms);
+    curl_easy_setopt(handle, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    curl_easy_setopt(handle, CURLOPT_NOPROGRESS, 0L);
+    curl_easy_setopt(handle, CURLOPT_XFERINFOFUNCTION, is_cancelled);
+    curl_easy_setopt(handle, CURLOPT_XFERINFODATA, cancel);
     if (ca[0] != '\0') {
-        libcurl.easy_setopt(handle, CURLOPT_CAINFO, ca);
-        libcurl.easy_setopt(handle, CURLOPT_CAPATH, NULL);
+        curl_easy_setopt(handle, CURLOPT_CAINFO, ca);
+        curl_easy_setopt(handle, CURLOPT_CAPATH, NULL);
     }
 }

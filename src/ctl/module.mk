@@ -41,7 +41,7 @@ gomsgctl_CFLAGS = $(AM_CFLAGS) $(CURL_CFLAGS) $(HIREDIS_CFLAGS) $(JANSSON_CFLAGS
 completion_object = %D%/gomsgctl-shell_completion.$(OBJEXT)
 $(completion_object): export CCACHE_DISABLE = 1
 %D%/gomsgctl-shell_completion.$(OBJEXT): conf/completion/gomsgctl conf/completion/_gomsgctl conf/completion/gomsgctl.fish
-gomsgctl_LDADD = libversion.a libamqp.a libkafka.a libs3.a libsasl.a libmetrics.a libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
+gomsgctl_LDADD = libversion.a libamqp.a libkafka.a libs3.a libsasl.a libmetrics.a libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(EXPAT_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
 	$(SNAPPY_LIBS) $(YAML_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
 gomsgctl_SOURCES += %D%/migrate/redis/source_scan.c %D%/migrate/redis/source_scan.h
 gomsgctl_SOURCES += %D%/migrate/redis/index_copy.c %D%/migrate/redis/index_copy.h

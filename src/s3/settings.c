@@ -103,7 +103,8 @@ static const char *configure(struct s3 *s, const struct config *config, const ch
         return "s3.encryption must be AES256, aws:kms or the id of a KMS key";
     if (!set_endpoints(s, config))
         return "s3.endpoint and AWS_ENDPOINT_URL must be http://HOST[:PORT] or https://HOST[:PORT]";
-    return libcurl_load() ? NULL : LIBCURL_MISSING;
+    libcurl_init();
+    return NULL;
 }
 
 int s3_open(const struct config *config, const char *bucket, const char *prefix, struct buf *why,

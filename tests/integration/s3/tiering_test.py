@@ -82,7 +82,6 @@ def all_protocols_read_committed_records_of_both_tiers():
 def tiering_needs_a_bucket():
     with Node().start() as node:
         assert topic_on(node).create({}).alter(TIERED) == INVALID_CONFIG
-        assert "libcurl" not in Path(f"/proc/{node.pid}/maps").read_text()
 
 
 @test("slow", "downloads")

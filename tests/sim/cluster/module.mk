@@ -7,7 +7,7 @@ check_PROGRAMS += sim_gomsgd cluster_sim
 sim_gomsgd_SOURCES = src/main.c $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/node_bucket.c %D%/node_preinit.c %D%/tls_sockets.c %D%/world.h
 sim_gomsgd_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
 sim_gomsgd_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP) -Wl,--wrap=clock_calibrate,--wrap=SSL_set_fd \
-	-Wl,--wrap=libcurl_load,--wrap=s3_put,--wrap=s3_get,--wrap=s3_delete,--wrap=s3_list
+	-Wl,--wrap=libcurl_init,--wrap=s3_put,--wrap=s3_get,--wrap=s3_delete,--wrap=s3_list
 # The linker wraps only what is linked into the program: libev is its archive here.
 sim_gomsgd_LDADD = $(GOMSGD_LIBS) -l:libev.a $(JEMALLOC_LIBS) -lpthread -lm
 

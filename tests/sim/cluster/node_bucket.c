@@ -10,7 +10,7 @@
 #include "s3/private.h"
 #include "world.h"
 
-__typeof__(libcurl_load) __wrap_libcurl_load;
+__typeof__(libcurl_init) __wrap_libcurl_init;
 __typeof__(s3_put) __wrap_s3_put;
 __typeof__(s3_get) __wrap_s3_get;
 __typeof__(s3_delete) __wrap_s3_delete;
@@ -18,10 +18,7 @@ __typeof__(s3_list) __wrap_s3_list;
 
 enum { MS = 1000000, PATH_BYTES = 300, HANG_MS = 3000, STEP_MS = 100, ONE_IN = 20 };
 
-bool __wrap_libcurl_load(void)
-{
-    return true;
-}
+void __wrap_libcurl_init(void) {}
 
 static enum bucket_health health(void)
 {
