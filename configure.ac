@@ -109,7 +109,8 @@ GM_NEED([JANSSON],[jansson >= 2.14],[libjansson-dev],[JSON answers])
 GM_NEED([SMARTCOLS],[smartcols],[libsmartcols-dev],[the tables of gomsgctl])
 GM_NEED([CURL],[libcurl >= 7.68],[libcurl4-openssl-dev],[S3, token key downloads and the HTTP requests of gomsgctl])
 LIBS="$CURL_LIBS $LIBS"
-GM_NEED([UTF8PROC],[libutf8proc],[libutf8proc-dev],[case folding in search indexes])
+GM_NEED([UTF8PROC],[libutf8proc],[libutf8proc-dev],[UTF-8 validation, and case folding in search indexes])
+LIBS="$UTF8PROC_LIBS $LIBS"
 GM_NEED([EXPAT],[expat],[libexpat1-dev],[the responses of S3])
 GM_NEED([CRYPTO],[libcrypto >= 3],[libssl-dev],[password hashes and node identities])
 GM_NEED([SSL],[libssl >= 3 libcrypto],[libssl-dev],[TLS])

@@ -1,20 +1,13 @@
 #include "base/utf8.h"
 
+#include <utf8proc.h>
+
 size_t utf8_char_len(struct slice s)
 {
-    uint8_t first = s.data[0];
-    size_t n = first < 0xc2 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf5 ? 4 : 0;
-    uint8_t low = first == 0xe0 ? 0xa0 : first == 0xf0 ? 0x90 : 0x80;
-    uint8_t high = first == 0xed ? 0x9f : first == 0xf4 ? 0x8f : 0xbf;
+    utf8proc_int32_t c;
+    utf8proc_ssize_t len = s.data[0] < 0x80 ? 1 : utf8proc_iterate(s.data, (utf8proc_ssize_t)s.len, &c);
 
-    if (first < 0x80)
-        return 1;
-    if (n == 0 || n > s.len || s.data[1] < low || s.data[1] > high)
-        return 0;
-    for (size_t i = 2; i < n; i++)
-        if ((s.data[i] & 0xc0) != 0x80)
-            return 0;
-    return n;
+    return len < 0 ? 0 : (size_t)len;
 }
 
 bool utf8_is_valid(struct slice s)

@@ -16,4 +16,4 @@ libsearch_a_SOURCES += \
 	%D%/vector/kernel.h %D%/vector/nearest.c %D%/vector/row.c %D%/vector/row.h %D%/vector/store.c \
 	%D%/vector/store.h %D%/vector/vector_index.c %D%/vector/vector_index.h %D%/vector/visited.h
 libsearch_a_CFLAGS = $(AM_CFLAGS) $(UTF8PROC_CFLAGS)
-SEARCH_LIBS = $(STEMMER_LIBS) $(UTF8PROC_LIBS) -lm
+SEARCH_LIBS = $(STEMMER_LIBS) -lm
