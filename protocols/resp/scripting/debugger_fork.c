@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -30,14 +29,8 @@
 
 static void close_between(unsigned first, unsigned last)
 {
-    long open_max = sysconf(_SC_OPEN_MAX);
-
-#ifdef SYS_close_range
-    if (first > last || syscall(SYS_close_range, first, last, 0) == 0)
-        return;
-#endif
-    for (long fd = first; fd <= (long)last && fd < open_max; fd++)
-        close((int)fd);
+    if (first <= last && close_range(first, last, 0) != 0)
+        _exit(EXIT_FAILURE);
 }
 
 /* Makes the OOM killer prefer the child to the node. */
