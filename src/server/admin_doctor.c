@@ -22,6 +22,7 @@
 #include "server/findings/findings.h"
 #include "server/no_effect_settings.h"
 #include "server/out_of_range_db_warning.h"
+#include "server/admin/doctor_patterns.h"
 #include "server/internal.h"
 #include "server/link/link.h"
 #include "server/common/system_limits.h"
@@ -436,6 +437,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     server_check_tls(s, out);
     doctor_check_access(s, out);
     doctor_check_token_keys(s, out);
+    doctor_check_patterns(s, out);
     doctor_check_bucket(s, out);
     check_settings(s, out);
     doctor_check_no_effect(s, out);

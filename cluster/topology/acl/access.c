@@ -24,8 +24,8 @@ struct entry {
     bool of_anonymous;      /* a denial for ANONYMOUS that a public user inherits */
     /* Every matching name begins with `fixed`; `test` is the remaining check. */
     struct slice fixed;
-    enum { EXACT, PREFIX, GLOB, REGEX, SCOPE, NEVER } test;
-    struct rule_regex *regex; /* owned */
+    enum { EXACT, PREFIX, GLOB, REGEX, SCOPE } test;
+    struct rule_regex *regex; /* owned; NULL if the pattern is invalid */
     struct rule_hosts hosts;
 };
 
@@ -77,7 +77,7 @@ static void prepare_name(struct entry *e, struct slice user)
     if (r->form == RULE_REGEX) {
         e->fixed.len = 0;
         e->regex = rule_regex_new(r->name, user, r->vhost, NULL);
-        e->test = e->regex != NULL ? REGEX : NEVER;
+        e->test = REGEX;
     } else if (r->form == RULE_GLOB) {
         e->fixed = fixed_part(r->name);
         e->test = e->fixed.len == r->name.len                                            ? EXACT
@@ -247,10 +247,10 @@ const struct user_scope *access_scope(const struct access_rights *r)
 
 /* ---- deciding ---- */
 
-/* If the match exceeds its work limit, a deny rule applies and an allow rule does not. */
+/* If the pattern is invalid or exceeds its work limit, a deny rule applies and an allow rule does not. */
 static bool regex_matches(const struct entry *e, struct slice name)
 {
-    enum pattern_result found = rule_regex_match(e->regex, name);
+    enum pattern_result found = e->regex == NULL ? PATTERN_GAVE_UP : rule_regex_match(e->regex, name);
 
     return found == PATTERN_MATCHES || (found == PATTERN_GAVE_UP && e->rule->deny);
 }
@@ -313,8 +313,8 @@ static bool might_match(const struct entry *e, const struct access_request *q)
 {
     struct slice before;
 
-    /* A regular expression's dot does not match NUL, but a binding's * does. */
-    if (e->test == REGEX && q->name.len != 0 && memchr(q->name.data, 0, q->name.len) != NULL)
+    /* A regular expression's dot does not match a newline, but a binding's * does. */
+    if (e->test == REGEX && q->name.len != 0 && memchr(q->name.data, '\n', q->name.len) != NULL)
         return true;
     if (q->kind != RULE_ROUTING_KEY || !(q->operations & MAY_READ) || !has_wildcard(q->name, &before))
         return false;

@@ -1,71 +1,58 @@
-/* Regular expressions in rules and permissions. The first release used POSIX syntax, and the patterns it
- * stored keep their meaning. Patterns that only make sense in RabbitMQ's dialect are compiled as PCRE: those
- * that POSIX rejects, such as (?!...), and those with a letter after a backslash, such as \d. */
-#include <ctype.h>
-#include <regex.h>
-
+/* Regular expressions in rules and permissions are PCRE, as in RabbitMQ. The state machine never compiles
+ * them, so a stored pattern can be invalid (access.c, regex_matches). */
 #include "base/mem.h"
 #include "cluster/topology/acl/rule.h"
 
 struct rule_regex {
-    struct pattern *perl; /* owned; NULL: use `posix` */
-    regex_t posix;
+    struct pattern *pattern; /* owned */
 };
 
-static bool has_escaped_letter(struct slice text)
+/* GNU's operators are literal text to PCRE2, so a denial with one would silently deny nothing. Earlier releases
+ * stored such patterns. The meaning of {,n} also depends on the version of PCRE2. */
+static const char *find_gnu_operator(struct slice pattern)
 {
-    for (size_t at = 0; at + 1 < text.len; at++)
-        if (text.data[at] == '\\' && isalpha(text.data[++at]))
-            return true;
-    return false;
+    for (size_t at = 0; at + 1 < pattern.len; at++) {
+        if (pattern.data[at] == '{' && pattern.data[at + 1] == ',')
+            return "write {0,n} instead of {,n}";
+        if (pattern.data[at] == '\\' && memchr("<>`'", pattern.data[++at], 4) != NULL)
+            return "write \\b, ^ or $ instead of \\<, \\>, \\` and \\', or the character without a backslash";
+    }
+    return NULL;
 }
 
 struct rule_regex *rule_regex_new(struct slice pattern, struct slice user, struct slice vhost,
                                   struct buf *why)
 {
-    struct rule_regex *r = mem_zalloc(sizeof(*r));
+    const char *advice = find_gnu_operator(pattern);
+    struct rule_regex *r;
     struct buf text = {0};
-    struct slice filled;
 
-    rule_regex_fill(&text, pattern, user, vhost);
-    buf_put_u8(&text, 0);
-    filled = slice_str((const char *)text.data);
-    if (has_escaped_letter(pattern))
-        r->perl = pattern_new(filled, NULL);
-    if (r->perl == NULL && regcomp(&r->posix, (const char *)text.data, REG_EXTENDED | REG_NOSUB) != 0) {
-        r->perl = pattern_new(filled, why);
-        if (r->perl == NULL) {
-            mem_free(r);
-            r = NULL;
-        }
+    if (advice != NULL) {
+        if (why != NULL)
+            buf_put_str(why, advice);
+        return NULL;
     }
+    rule_regex_fill(&text, pattern, user, vhost);
+    r = mem_zalloc(sizeof(*r));
+    r->pattern = pattern_new(buf_slice(&text), why);
     buf_fini(&text);
-    return r;
+    if (r->pattern != NULL)
+        return r;
+    mem_free(r);
+    return NULL;
 }
 
 void rule_regex_free(struct rule_regex *r)
 {
     if (r == NULL)
         return;
-    if (r->perl == NULL)
-        regfree(&r->posix);
-    pattern_free(r->perl);
+    pattern_free(r->pattern);
     mem_free(r);
 }
 
-/* regexec needs a NUL-terminated string even when it is given the length. */
 enum pattern_result rule_regex_match(const struct rule_regex *r, struct slice name)
 {
-    regmatch_t whole = {0, (regoff_t)name.len}; /* the name may contain NUL bytes */
-    char *text;
-    bool matches;
-
-    if (r->perl != NULL)
-        return pattern_match(r->perl, name);
-    text = mem_strdup_slice(name);
-    matches = regexec(&r->posix, text, 0, &whole, REG_STARTEND) == 0;
-    mem_free(text);
-    return matches ? PATTERN_MATCHES : PATTERN_MISSES;
+    return pattern_match(r->pattern, name);
 }
 
 /* An invalid pattern would silently match nothing. */

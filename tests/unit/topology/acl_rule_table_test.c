@@ -127,14 +127,60 @@ static enum pattern_result match(const char *pattern, const char *name)
     return found;
 }
 
-Test(rule, patterns_of_the_first_release_keep_their_meaning_beside_those_of_rabbitmq)
+Test(rule, patterns_are_those_of_rabbitmq)
 {
-    cr_assert_eq(match("\\<b\\>", "a b"), PATTERN_MATCHES);
-    cr_assert_eq(match("^a{,2}$", "aa"), PATTERN_MATCHES);
+    cr_assert_eq(match("^[^\\-_]+$", "new-orders"), PATTERN_MISSES);
+    cr_assert_eq(match("^[a-z0-9\\-_]+$", "new-orders"), PATTERN_MATCHES);
+    cr_assert_eq(match("^a\\\\<$", "a\\<"), PATTERN_MATCHES);
     cr_assert_eq(match("^(?!amq\\.).*", "amq.topic"), PATTERN_MISSES);
     cr_assert_eq(match("^(?!amq\\.).*", "mine"), PATTERN_MATCHES);
     cr_assert_eq(match("^{username}-\\d+$", "a.b-12"), PATTERN_MATCHES);
     cr_assert_eq(match("^{username}-\\d+$", "axb-12"), PATTERN_MISSES);
+}
+
+static bool is_allowed(const char *pattern, bool deny, const char *name)
+{
+    struct access_rights *rights = access_rights_new(NULL, SLICE_LIT("ada"));
+    struct access_request q = {.kind = RULE_QUEUE, .operations = MAY_READ, .name = slice_str(name)};
+    struct topo_rule r = on_topic("*");
+    bool allowed;
+
+    r.kind = RULE_QUEUE;
+    if (deny)
+        access_rights_add(rights, &r, 0);
+    r.deny = deny;
+    r.form = RULE_REGEX;
+    r.name = slice_str(pattern);
+    access_rights_add(rights, &r, 0);
+    allowed = access_decide(rights, NULL, &q).allowed;
+    access_rights_free(rights);
+    return allowed;
+}
+
+Test(rule, a_stored_posix_pattern_is_replayed_and_grants_nothing)
+{
+    static const char *const patterns[] = {"\\<b\\>", "\\`b", "b\\'",    "^b{,2}$",
+                                           "[\\]|b",  "b**",  "[[.b.]]", "b|)"};
+    struct topo_rule r = on_topic("*");
+    struct buf why = {0};
+
+    r.kind = RULE_QUEUE;
+    r.form = RULE_REGEX;
+    r.vhost = SLICE_LIT("/");
+    cr_assert(is_allowed("^b$", false, "b") && is_allowed("^b$", true, "c"));
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
+        r.name = slice_str(patterns[i]);
+        cr_assert_null(rule_check(&r), "%s", patterns[i]);
+        cr_assert_not(rule_regex_check(r.name, &why), "%s", patterns[i]);
+        cr_assert_not(is_allowed(patterns[i], false, "<b>"), "%s", patterns[i]);
+        cr_assert_not(is_allowed(patterns[i], true, "b"), "%s", patterns[i]);
+    }
+    buf_fini(&why);
+}
+
+Test(rule, a_newline_does_not_evade_a_denial)
+{
+    cr_assert_not(is_allowed("^secret.*key$", true, "secret\nkey"));
 }
 
 Test(rule, a_denial_holds_where_its_pattern_gives_up)
