@@ -135,7 +135,8 @@ void subscription_search(struct subscription *s, const struct group_topics *topi
             end_search(s);
             return;
         }
-        if (topic_pattern_matches(s->pattern, name, &steps) && topics->may_see(topics->arg, name))
+        if (topic_pattern_match(s->pattern, name, &steps) == PATTERN_MATCHES &&
+            topics->may_see(topics->arg, name))
             buf_put_lslice(&s->found, name);
     }
     buf_clear(&s->cursor);

@@ -169,9 +169,13 @@ static void read_filter(const struct kafka_request *rq, struct kout *o, struct f
 
 static bool matches(struct filter *f, struct slice id)
 {
-    if (f->pattern != NULL && f->steps + id.len * topic_pattern_states(f->pattern) > PATTERN_STEPS_MAX)
+    enum pattern_result found = PATTERN_MATCHES;
+
+    if (f->why == NULL && f->pattern != NULL)
+        found = topic_pattern_match(f->pattern, id, &f->steps);
+    if (found == PATTERN_GAVE_UP || f->steps > PATTERN_STEPS_MAX)
         f->why = "too much work";
-    return f->why == NULL && (f->pattern == NULL || topic_pattern_matches(f->pattern, id, &f->steps));
+    return f->why == NULL && found == PATTERN_MATCHES;
 }
 
 static bool passes(const struct filter *f, const struct txn *t, int64_t now_ms)

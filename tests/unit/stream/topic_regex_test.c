@@ -15,7 +15,7 @@ static bool matches(const char *text, const char *name)
     bool matched;
 
     cr_assert_not_null(p, "%s: %s", text, why);
-    matched = topic_pattern_matches(p, slice_str(name), &steps);
+    matched = topic_pattern_match(p, slice_str(name), &steps) == PATTERN_MATCHES;
     topic_pattern_free(p);
     return matched;
 }
@@ -24,12 +24,15 @@ Test(pattern, the_whole_name_must_match)
 {
     static const char *const rows[][3] = {
         /* pattern, a name that matches, one that does not */
-        {"orders", "orders", "orders2"},   {"^orders\\..*$", "orders.eu", "ordersXeu"},
-        {"(^a.*)|(^b)", "b", "bb"},        {"t-\\d{2,3}", "t-123", "t-1234"},
-        {"(?i)AB[c-d]", "abD", "abe"},     {"(?i:a)b", "Ab", "AB"},
-        {"[^[:digit:]_-]+", "a.b", "a-b"}, {"(?P<x>\\w+?)\\b-\\pL", "a_1-z", "a_1-2"},
-        {"\\Qa.b\\E+", "a.bb", "axb"},     {"\\x61\\x{62}\\143", "abc", "ab"},
-        {"[]a]|é|a{,2}", "a", "aa"},       {"(a*)*(|b){0}c", "aac", "abc"},
+        {"orders", "orders", "orders2"},      {"^orders\\..*$", "orders.eu", "ordersXeu"},
+        {"(^a.*)|(^b)", "b", "bb"},           {"t-\\d{2,3}", "t-123", "t-1234"},
+        {"(?i)AB[c-d]", "abD", "abe"},        {"(?i:a)b", "Ab", "AB"},
+        {"[^[:digit:]_-]+", "a.b", "a-b"},    {"(?P<x>\\w+?)\\b-\\pL", "a_1-z", "a_1-2"},
+        {"\\Qa.b\\E+", "a.bb", "axb"},        {"\\x61\\x{62}\\143", "abc", "ab"},
+        {"[]a]|é|a{,2}", "a", "aa"},          {"(a*)*(|b){0}c", "aac", "abc"},
+        {"[\\w-.]+", "a-b.c", "a+b"},         {"[[:digit:]-_\\pL-.\\p{Lu}-+]+", "1-_a.", "1,"},
+        {"\\Q\\w-\\E\\d-", "\\w-1-", "a-1-"}, {"a|ab", "ab", "abb"},
+        {"(?i)a(?-i)b", "Ab", "AB"},          {"\\Q(?=\\E", "(?=", "a"},
     };
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -40,25 +43,10 @@ Test(pattern, the_whole_name_must_match)
 
 Test(pattern, what_re2_refuses_is_refused)
 {
-    static const char *const texts[] = {"(",
-                                        "a)",
-                                        "[a",
-                                        "[",
-                                        "*a",
-                                        "a**",
-                                        "a{2,1}",
-                                        "a{1001}",
-                                        "\\",
-                                        "(a)\\1",
-                                        "(?=a)",
-                                        "(?<!a)b",
-                                        "[z-a]",
-                                        "[[:no:]]",
-                                        "\\p{",
-                                        "\\p",
-                                        "(?",
-                                        "\\x{1",
-                                        "((a{100}){100}){100}"};
+    static const char *const texts[] = {
+        "(",       "a)",       "[a",       "[",          "*a",    "a**", "a{2,1}", "(?>a)",
+        "(a)(?1)", "(a)(?-1)", "(*UCP)a",  "a(*ACCEPT)", "(a)*+", "\\",  "(a)\\1", "(?=a)",
+        "(?<!a)b", "[z-a]",    "[[:no:]]", "\\p{",       "\\p",   "(?",  "\\x{1",  "((a{100}){100}){100}"};
 
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         const char *why = NULL;
@@ -68,20 +56,53 @@ Test(pattern, what_re2_refuses_is_refused)
     }
 }
 
-Test(pattern, work_is_bounded_by_name_and_states)
+Test(pattern, nested_quantifiers_get_the_right_answer)
 {
-    static const char *const texts[] = {"(a*)*b", "(a|aa)+b", "(a?){900}a{900}b", "((.*){30}){30}b"};
+    const char *name = "ordersofthewholeeuropeanregionintheyearbefore.archive";
+
+    cr_assert(matches("([a-z]+\\.?)+-dlq|orders.*", name));
+    cr_assert_not(matches("([a-z]+\\.?)+-dlq|orders", name));
+    cr_assert_not(matches("([a-z]+\\.?)+-dlq|.*archiv", name));
+    cr_assert(matches("(a?){30}a{30}", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"));
+}
+
+Test(pattern, a_long_list_of_names_takes_few_steps)
+{
+    struct buf text = {0};
+    struct topic_pattern *p;
+    const char *why;
+    uint64_t steps = 0;
+
+    for (unsigned i = 0; i < 400; i++)
+        buf_printf(&text, "%sorders-%03u", i == 0 ? "" : "|", i);
+    p = topic_pattern_new(buf_slice(&text), &why);
+    cr_assert_not_null(p, "%s", why);
+    cr_assert_eq(topic_pattern_match(p, SLICE_LIT("orders-399"), &steps), PATTERN_MATCHES);
+    cr_assert_leq(steps, 2 * text.len);
+    topic_pattern_free(p);
+    buf_fini(&text);
+}
+
+Test(pattern, work_per_name_is_limited)
+{
+    static const struct {
+        const char *text;
+        enum pattern_result result;
+    } rows[] = {{"(a*)*[bc]", PATTERN_MISSES},
+                {"(a|aa)+[bc]", PATTERN_MISSES},
+                {"(a?){900}a{200}[bc]", PATTERN_GAVE_UP},
+                {"((.*){30}){30}[bc]", PATTERN_GAVE_UP}};
     char name[250] = {0};
 
     memset(name, 'a', sizeof(name) - 1);
-    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         const char *why;
-        struct topic_pattern *p = topic_pattern_new(slice_str(texts[i]), &why);
+        struct topic_pattern *p = topic_pattern_new(slice_str(rows[i].text), &why);
         uint64_t steps = 0;
 
-        cr_assert_not_null(p, "%s", texts[i]);
-        cr_assert_not(topic_pattern_matches(p, slice_str(name), &steps));
-        cr_assert_leq(steps, 2 * sizeof(name) * PATTERN_STATES_MAX);
+        cr_assert_not_null(p, "%s", rows[i].text);
+        cr_assert_eq(topic_pattern_match(p, slice_str(name), &steps), rows[i].result, "%s", rows[i].text);
+        cr_assert_leq(steps, TOPIC_PATTERN_STEPS_MAX);
         topic_pattern_free(p);
     }
 }
@@ -152,7 +173,7 @@ Test(pattern, any_text_is_taken_or_refused)
         p = topic_pattern_new(slice_of(text, len), &why);
         CHECK((p == NULL) == (why != NULL));
         if (p != NULL)
-            (void)topic_pattern_matches(p, SLICE_LIT("ab-1"), &steps);
+            (void)topic_pattern_match(p, SLICE_LIT("ab-1"), &steps);
         taken += p != NULL;
         topic_pattern_free(p);
     }
