@@ -4,7 +4,7 @@ libbase_a_SOURCES = \
 	%D%/avx.h %D%/crc32c.c %D%/crc32c.h %D%/decimal.h %D%/diag.c %D%/diag.h %D%/engine_budget.c %D%/engine_budget.h %D%/err.c %D%/err.def %D%/err.h \
 	%D%/regex.c %D%/regex.h %D%/regex_automaton.c %D%/regex_automaton.h \
 	%D%/features.def %D%/features.h \
-	%D%/utf8.c %D%/utf8.h \
+	%D%/user_text.c %D%/user_text.h %D%/utf8.c %D%/utf8.h \
 	%D%/vec.h \
 	%D%/map.c %D%/map.h \
 	%D%/no_effect.c %D%/no_effect.h \

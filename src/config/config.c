@@ -9,8 +9,8 @@
 #include "base/address.h"
 #include "base/check.h"
 #include "base/err.h"
-#include "base/fileio.h"
 #include "base/mem.h"
+#include "base/user_text.h"
 #include "base/mutex.h"
 #include "config/internal.h"
 #include "config/kafka_listeners.h"
@@ -169,28 +169,19 @@ int config_load_text(const char *name, const char *text, size_t len, int argc, c
     return load(name, text, len, argc, argv, false, ret, errors);
 }
 
-static const char *why_unreadable(const char *file, int err)
-{
-    struct stat st;
-
-    if (stat(file, &st) == 0 && S_ISDIR(st.st_mode))
-        return "this is a folder; name the file in it";
-    return err == ERR_NOT_FOUND ? "no such file" : err_text(err);
-}
-
 int config_load(const char *file, int argc, char **argv, struct config **ret, struct buf *errors)
 {
-    struct buf text = {0};
+    char *text = NULL;
     int err;
 
     if (file == NULL)
         return load(NULL, NULL, 0, argc, argv, true, ret, errors);
-    err = file_read(file, CONFIG_FILE_MAX, &text);
+    err = user_text_read(file, CONFIG_FILE_MAX, 0, &text, errors);
     if (err < 0)
-        buf_printf(errors, "%s: %s\n", file, why_unreadable(file, err));
+        buf_put_u8(errors, '\n');
     else
-        err = load(file, text.data == NULL ? "" : (char *)text.data, text.len, argc, argv, true, ret, errors);
-    buf_fini(&text);
+        err = load(file, text, strlen(text), argc, argv, true, ret, errors);
+    mem_free(text);
     return err;
 }
 

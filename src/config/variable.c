@@ -8,8 +8,8 @@
 
 #include "base/check.h"
 #include "base/err.h"
-#include "base/fileio.h"
 #include "base/mem.h"
+#include "base/user_text.h"
 #include "config/internal.h"
 
 void config_variable_name(const char *option, const char *suffix, char ret[CONFIG_VARIABLE_MAX])
@@ -35,28 +35,6 @@ bool config_variable_is_service_link(const char *name, const char *value)
     return false;
 }
 
-int config_read_text_file(const char *path, size_t max, char **ret, struct buf *why)
-{
-    struct buf text = {0};
-    int err = file_read(path, max, &text);
-
-    if (err < 0) {
-        buf_printf(why, "%s: %s", path, err == ERR_NOT_FOUND ? "no such file" : err_text(err));
-    } else if (text.len != 0 && memchr(text.data, 0, text.len) != NULL) {
-        buf_printf(why, "%s: contains a NUL byte; save it as UTF-8 text", path);
-        err = ERR_INVALID;
-    } else {
-        size_t mark = slice_begins_with(buf_slice(&text), SLICE_LIT("\xef\xbb\xbf")) ? 3 : 0;
-
-        while (text.len != 0 && strchr("\r\n", text.data[text.len - 1]) != NULL)
-            text.len--;
-        buf_put_u8(&text, 0);
-        *ret = mem_strdup((const char *)text.data + mark);
-    }
-    buf_fini(&text);
-    return err;
-}
-
 int config_variable_read(const char *option, struct config_variable *ret, struct buf *why)
 {
     char direct[CONFIG_VARIABLE_MAX];
@@ -79,7 +57,7 @@ int config_variable_read(const char *option, struct config_variable *ret, struct
         return ERR_INVALID;
     }
     ret->from_file = true;
-    return config_read_text_file(path, CONFIG_FILE_MAX, &ret->value, why);
+    return user_text_read(path, CONFIG_FILE_MAX, TEXT_TRIM_END, &ret->value, why);
 }
 
 void config_variables_unset(void)

@@ -21,9 +21,6 @@ int config_variable_read(const char *option, struct config_variable *ret, struct
 /* Removes the variables of all options from this process, which must have one thread. */
 void config_variables_unset(void);
 
-/* Reads a text file without its byte-order mark and final line ends. The caller frees *ret. On an error,
- * appends the path and the reason to `why`. */
-int config_read_text_file(const char *path, size_t max, char **ret, struct buf *why);
 /* Whether the text contains ${NAME} or $(NAME). */
 bool config_looks_unexpanded(const char *text);
 

@@ -8,6 +8,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/user_text.h"
+#include "base/utf8.h"
 #include "config/internal.h"
 
 struct reading {
@@ -52,8 +54,8 @@ static bool has_bare_ipv6(const char *line, size_t len)
 /* What one does not see in an editor is the usual reason why a line cannot be read: a tab in front, a blank or colon that is none (copied from a web page or typed by an input method). */
 static const char *unseen_in(const char *line, size_t len)
 {
-    static const char no_break[] = ":\xc2\xa0", wide[] = ":\xe3\x80\x80", wide_colon[] = "\xef\xbc\x9a";
-    size_t front = 0;
+    const char *colon = memchr(line, ':', len), *mistake;
+    size_t front = 0, value = colon == NULL ? len : (size_t)(colon + 1 - line);
 
     while (front < len && (line[front] == ' ' || line[front] == '\t'))
         front++;
@@ -61,15 +63,12 @@ static const char *unseen_in(const char *line, size_t len)
         return NULL;
     if (memchr(line, '\t', front) != NULL)
         return "is indented with a tab; YAML allows spaces only";
-    if (len - front >= 3 && memcmp(line + front, "```", 3) == 0)
-        return "is a Markdown code fence, not part of the file; remove it";
-    /* Elsewhere, as in a name, these are text like any other. */
-    if (memmem(line, len, no_break, 3) != NULL || (len - front >= 2 && memcmp(line + front, no_break + 1, 2) == 0))
-        return "contains a no-break space, common in text copied from a web page; use a plain space";
-    if (memmem(line, len, wide, 4) != NULL || (len - front >= 3 && memcmp(line + front, wide + 1, 3) == 0))
-        return "contains a full-width space; use a plain space";
-    if (memmem(line, len, wide_colon, 3) != NULL && memchr(line, ':', len) == NULL)
-        return "contains a full-width colon; use a plain colon and a space";
+    /* Within a value, these characters are text like any other. */
+    if (value < len)
+        value += utf8_char_len(slice_of(line + value, len - value));
+    mistake = user_text_find_mistake(slice_of(line, value));
+    if (mistake != NULL)
+        return mistake;
     if (has_bare_ipv6(line, len))
         return "contains an IPv6 address without quotes; write it as \"[::1]:9000\"";
     return NULL;

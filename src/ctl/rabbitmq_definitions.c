@@ -10,7 +10,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/user_text.h"
 #include "ctl/client/admin_client.h"
+
+enum { FILE_BYTES_MAX = 512 << 20 };
 
 static int print_errno(const char *file)
 {
@@ -65,40 +68,44 @@ static int export_to(const struct ctl_options *o, int argc, char **argv)
     return code;
 }
 
-/* Skips the byte-order mark that Windows editors add, as RFC 8259 allows. */
-static json_t *read_json(FILE *in, json_error_t *error)
+static void print_syntax_error(const char *path, const char *text, const json_error_t *error)
 {
-    static const unsigned char mark[] = {0xef, 0xbb, 0xbf};
-    size_t n = 0;
-    int c;
+    struct slice rest = slice_str(text), line = SLICE_NONE;
+    const char *mistake;
 
-    while ((c = getc(in)) != EOF && n < sizeof(mark) && c == mark[n])
-        n++;
-    ungetc(c, in);
-    return json_loadf(in, JSON_ALLOW_NUL, error);
+    for (int i = 0; i < error->line && rest.data != NULL; i++)
+        line = slice_cut(&rest, '\n');
+    mistake = user_text_find_mistake(line);
+    fprintf(stderr, "gomsgctl: %s, line %d: %s%s%s\n", path, error->line, error->text,
+            mistake == NULL ? "" : "; the line ", mistake == NULL ? "" : mistake);
+}
+
+/* Prints the error and returns NULL if the file is not JSON. */
+static json_t *read_json(const char *path)
+{
+    struct buf why = {0};
+    json_t *document = NULL;
+    json_error_t error;
+    char *text = NULL;
+
+    if (user_text_read(path, FILE_BYTES_MAX, TEXT_OR_STDIN, &text, &why) < 0)
+        fprintf(stderr, "gomsgctl: %.*s\n", (int)why.len, (const char *)why.data);
+    else if ((document = json_loads(text, JSON_ALLOW_NUL, &error)) == NULL)
+        print_syntax_error(path, text, &error);
+    mem_free(text);
+    buf_fini(&why);
+    return document;
 }
 
 /* Also parses the file locally, to report a syntax error with its line number. */
 static int import_from(const struct ctl_options *o, int argc, char **argv)
 {
-    json_error_t error;
-    FILE *in = strcmp(argv[2], "-") == 0 ? stdin : fopen(argv[2], "re");
-    json_t *definitions;
+    json_t *definitions = read_json(argv[2]);
     char *words[] = {argv[0], argv[1], NULL, argc > 3 ? argv[3] : NULL};
     int code;
 
-    if (in == NULL)
-        return print_errno(argv[2]);
-    definitions = read_json(in, &error);
-    if (in != stdin)
-        fclose(in);
-    if (definitions == NULL) {
-        if (error.line > 0)
-            fprintf(stderr, "gomsgctl: %s, line %d: %s\n", argv[2], error.line, error.text);
-        else
-            fprintf(stderr, "gomsgctl: %s\n", error.text);
+    if (definitions == NULL)
         return EXIT_REFUSED;
-    }
     /* curl saves a management API error like any other response. */
     if (json_is_array(definitions) || json_is_string(json_object_get(definitions, "error"))) {
         fprintf(stderr, "gomsgctl: %s contains %s instead of definitions\n", argv[2],

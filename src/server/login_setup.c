@@ -3,7 +3,8 @@
 
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/fileio.h"
+#include "base/mem.h"
+#include "base/user_text.h"
 #include "cluster/login/tokens.h"
 #include "config/listener_policies.h"
 #include "server/internal.h"
@@ -43,7 +44,8 @@ int server_read_token_keys(struct server *s)
     const struct token_rules rules = {c->security_token_issuer, c->security_token_audience,
                                       c->security_token_user_claim};
     struct token_keys *keys = NULL;
-    struct buf text = {0};
+    struct buf why = {0};
+    char *text = NULL;
     const char *error;
     int err;
 
@@ -53,14 +55,17 @@ int server_read_token_keys(struct server *s)
         logins_set_tokens(s->logins, NULL, &rules);
         return 0;
     }
-    err = file_read(c->security_token_keys, KEYS_FILE_MAX, &text);
-    error = err < 0 ? err_text(err) : token_keys_read(buf_slice(&text), &keys);
-    buf_fini(&text);
-    if (error != NULL) {
+    err = user_text_read(c->security_token_keys, KEYS_FILE_MAX, TEXT_ANY_BYTES, &text, &why);
+    buf_put_u8(&why, 0);
+    error = err < 0 ? (const char *)why.data : token_keys_read(slice_str(text), &keys);
+    err = error != NULL ? ERR_INVALID : 0;
+    if (err < 0)
         diag_error("cannot read the token verification keys", "file=%s option=security.token_keys why=\"%s\"",
                    c->security_token_keys, error);
-        return ERR_INVALID;
-    }
+    mem_free(text);
+    buf_fini(&why);
+    if (err < 0)
+        return err;
     logins_set_tokens(s->logins, keys, &rules);
     return 0;
 }

@@ -15,12 +15,13 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/user_text.h"
 #include "ctl/dev.h"
 #include "ctl/migrate/migrate_common.h"
 #include "ctl/node_names.h"
 #include "ctl/client/tls.h"
 
-enum { CONNECT_MS = 5000, DEFAULT_PORT = 6379, PASSWORD_MAX = 1024 };
+enum { CONNECT_MS = 5000, DEFAULT_PORT = 6379, PASSWORD_MAX = 1024, PASSWORD_FILE_MAX = 1 << 20 };
 #define SERVICE_DIR "/var/lib/gomsg"
 
 static struct timeval time_of(int ms)
@@ -207,17 +208,40 @@ char *client_listener(const json_t *status, const char *protocol, const struct c
 
 /* ---- passwords ---- */
 
-/* Returns the file's first line (owned) without a byte-order mark, or NULL if there is none. */
+/* Takes the result of the text reader. Returns its first line (owned), or NULL if there is none. */
+static char *take_first_line(char *text, struct buf *why)
+{
+    if (why->len != 0)
+        fprintf(stderr, "gomsgctl: %.*s\n", (int)why->len, (const char *)why->data);
+    buf_fini(why);
+    if (text != NULL && text[0] != '\0' && text[0] != '\n') {
+        text[strcspn(text, "\n")] = '\0';
+        return text;
+    }
+    mem_free(text);
+    return NULL;
+}
+
+/* Leaves the rest of the stream unread. */
 static char *first_line(FILE *f)
 {
-    char line[PASSWORD_MAX + 2];
-    const char *text;
+    char line[PASSWORD_MAX + 1], *text = NULL;
+    struct buf why = {0};
+    size_t len = 0;
 
-    if (f == NULL || fgets(line, sizeof(line), f) == NULL)
-        return NULL;
-    line[strcspn(line, "\r\n")] = '\0';
-    text = strncmp(line, "\xef\xbb\xbf", 3) == 0 ? line + 3 : line;
-    return text[0] == '\0' ? NULL : mem_strdup(text);
+    for (int c = 0; c != '\n' && len < sizeof(line) && (c = getc(f)) != EOF;)
+        line[len++] = (char)c;
+    (void)user_text_decode("the input", slice_of(line, len), TEXT_ANY_BYTES, &text, &why);
+    return take_first_line(text, &why);
+}
+
+static char *first_line_of_file(const char *path)
+{
+    struct buf why = {0};
+    char *text = NULL;
+
+    (void)user_text_read(path, PASSWORD_FILE_MAX, TEXT_ANY_BYTES, &text, &why);
+    return take_first_line(text, &why);
 }
 
 static int terminal_fd = -1;
@@ -294,15 +318,10 @@ const char *client_password(const struct ctl_options *o)
     if (password != NULL)
         return password;
     if (o->password_file != NULL) {
-        bool in = strcmp(o->password_file, "-") == 0;
-        FILE *f = in ? stdin : fopen(o->password_file, "re");
-
-        password = first_line(f);
+        password =
+            strcmp(o->password_file, "-") == 0 ? first_line(stdin) : first_line_of_file(o->password_file);
         if (password == NULL)
-            fprintf(stderr, "gomsgctl: %s: %s\n", o->password_file,
-                    f == NULL ? strerror(errno) : "no password on the first line");
-        if (f != NULL && !in)
-            fclose(f);
+            fprintf(stderr, "gomsgctl: %s: no password on the first line\n", o->password_file);
     } else if (getenv("GOMSG_PASSWORD") != NULL) {
         password = mem_strdup(getenv("GOMSG_PASSWORD"));
     } else {

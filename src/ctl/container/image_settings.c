@@ -51,7 +51,7 @@ const char *image_variable(struct conversion *c, const char *name)
         conversion_report_at(c, SEVERITY_INVALID, "environment", name,
                              "it is also set with the suffix _FILE");
     text = text_open(c, path).rest;
-    text[strcspn(text, "\r\n")] = '\0';
+    text[strcspn(text, "\n")] = '\0';
     if (text[0] == '\0')
         conversion_report_at(c, SEVERITY_INVALID, path, name, "the file has no value");
     return text;

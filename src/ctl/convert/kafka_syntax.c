@@ -1,5 +1,6 @@
 /* The syntax of java.util.Properties and of JAAS login configurations. */
 #include "base/check.h"
+#include "base/user_text.h"
 #include "base/utf8.h"
 #include "ctl/convert/kafka.h"
 
@@ -66,10 +67,10 @@ static const char *join_continued_lines(struct conversion *c, struct text_file *
 void kafka_properties_read(struct conversion *c, struct text_file f)
 {
     char *decoded =
-        utf8_is_valid(slice_str(f.rest)) ? NULL : text_decode(c, "ISO-8859-1", f.rest, strlen(f.rest));
+        utf8_is_valid(slice_str(f.rest)) ? NULL : user_text_convert("ISO-8859-1", slice_str(f.rest));
 
     if (decoded != NULL)
-        f.rest = decoded;
+        f.rest = conversion_take(c, decoded);
     for (const char *line; (line = text_next_line(&f)) != NULL;) {
         const char *where = text_where(c, &f), *name;
 
@@ -174,8 +175,6 @@ json_t *kafka_jaas_sections(struct conversion *c, const struct setting *s)
     const char *at = s->value, *word = "", *section = "";
     bool wanted = true, plain = false;
 
-    if (strncmp(at, "\xef\xbb\xbf", 3) == 0) /* a file's byte order mark */
-        at += 3;
     while (*(at = skip_blanks_and_comments(at)) != '\0') {
         if (*at == '=') {
             const char *value;

@@ -4,10 +4,14 @@
 #include <unistd.h>
 
 #include "base/listener_policy.h"
+#include "base/mem.h"
+#include "base/user_text.h"
 #include "ctl/convert/identity.h"
 #include "ctl/convert/listener_access.h"
 #include "ctl/convert/mapping.h"
 #include "ctl/rabbitmq_tags.h"
+
+enum { DEFINITIONS_BYTES_MAX = 64 << 20 };
 
 #define DEFINITIONS "load_definitions management.load_definitions definitions.local.path"
 #define MECHANISMS "PLAIN AMQPLAIN ANONYMOUS EXTERNAL"
@@ -185,8 +189,14 @@ static void convert_definitions(struct conversion *c, const struct setting *s, j
     }
     conversion_append(c, "node.definitions", text_absolute_path(c, s->value));
     for (char **path = text_glob(c, conversion_printf(c, "%s{,/*.json}", s->value)); *path != NULL; path++) {
-        json_t *definitions = json_load_file(*path, 0, NULL);
+        struct buf ignored = {0}; /* the server reports a file that it cannot read */
+        char *text = NULL;
+        json_t *definitions = user_text_read(*path, DEFINITIONS_BYTES_MAX, 0, &text, &ignored) == 0
+                                  ? json_loads(text, 0, NULL)
+                                  : NULL;
 
+        mem_free(text);
+        buf_fini(&ignored);
         json_array_extend(users, json_object_get(definitions, "users"));
         json_decref(definitions);
     }

@@ -1,4 +1,4 @@
-/* Reads configuration files as editors save them: UTF-8 or UTF-16, a byte order mark, any line ending. */
+/* The lines of the configuration files that a conversion reads. */
 #ifndef GM_CTL_CONVERT_TEXT_FILE_H
 #define GM_CTL_CONVERT_TEXT_FILE_H
 
@@ -19,8 +19,6 @@ const char *text_where(struct conversion *c, const struct text_file *f);
 char **text_glob(struct conversion *c, const char *pattern);
 const char *text_absolute_path(struct conversion *c, const char *path);
 
-/* Returns UTF-8, or NULL if `text` is not in that encoding. */
-char *text_decode(struct conversion *c, const char *encoding, char *text, size_t len);
 char *text_trim(char *text);
 /* `patterns` are shell patterns separated by spaces. Case is ignored. */
 bool text_matches(const char *text, const char *patterns);

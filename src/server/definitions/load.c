@@ -5,12 +5,13 @@
 #include <strings.h>
 #include <sys/stat.h>
 
+#include "base/user_text.h"
 #include "config/variable.h"
 #include "server/definitions/private.h"
 
 enum { FILE_BYTES_MAX = 64 << 20 };
 
-#define BLANKS " \t\r"
+#define BLANKS " \t"
 
 typedef bool reader_fn(struct definitions *d, const char *path, const char *text, struct buf *why);
 
@@ -83,17 +84,35 @@ static reader_fn *reader_for(const char *path)
     return NULL;
 }
 
+/* The parsers do not name these causes. */
+static void add_likely_cause(const char *text, struct buf *why)
+{
+    for (unsigned number = 1; *text != '\0'; number++) {
+        struct slice line = slice_of(text, strcspn(text, "\n"));
+        const char *mistake = text[strspn(text, BLANKS)] == '#' ? NULL : user_text_find_mistake(line);
+
+        if (mistake != NULL) {
+            buf_printf(why, " (line %u %s)", number, mistake);
+            return;
+        }
+        text += line.len + (text[line.len] != '\0');
+    }
+}
+
 static bool read_file(struct definitions *d, const char *path, struct buf *why)
 {
     reader_fn *read = reader_for(path);
+    unsigned flags = TEXT_TRIM_END | (read == read_acl ? TEXT_ANY_BYTES : 0); /* Redis has binary names */
     char *text;
     bool good;
 
-    if (config_read_text_file(path, FILE_BYTES_MAX, &text, why) < 0)
+    if (user_text_read(path, FILE_BYTES_MAX, flags, &text, why) < 0)
         return false;
+    good = read != NULL && read(d, path, text, why);
     if (read == NULL)
         buf_printf(why, "%s: the name must end in .json, .acl, .yaml or .yml", path);
-    good = read != NULL && read(d, path, text, why);
+    else if (!good)
+        add_likely_cause(text, why);
     mem_free(text);
     return good;
 }

@@ -1,4 +1,5 @@
 /* Checks the structure of a YAML definitions file and converts its entries to items. */
+#include "base/user_text.h"
 #include "config/variable.h"
 #include "protocols/resp/acl/acl_rules.h"
 #include "server/definitions/private.h"
@@ -105,7 +106,7 @@ static bool read_password_file(json_t *user, const char *path, const char *file,
     char *full = mem_printf("%.*s%s", slash == NULL ? 0 : (int)(slash + 1 - path), path, file),
          *password = NULL;
     struct buf reason = {0};
-    bool good = config_read_text_file(full, PASSWORD_FILE_MAX, &password, &reason) == 0;
+    bool good = user_text_read(full, PASSWORD_FILE_MAX, TEXT_TRIM_END, &password, &reason) == 0;
 
     if (good)
         json_object_set_new(user, "password", json_string_nocheck(password));
