@@ -226,7 +226,21 @@ def verifiers_come_from_a_file():
         for bad in "hr secret", good.replace("4096", "1"), good.replace("256", "512"), "x" * 9000, "\0\n\0":
             file.write_text(good + bad)
             said = imported(target, *words, code=2).said
-            assert "verifiers, line 2: " in said and "secret" not in said, said
+            assert "verifiers:2: " in said and "secret" not in said, said
+        file.write_text("\u00a0" + good)
+        assert "verifiers:1: the line contains a no-break space" in imported(target, *words, code=2).said
+
+
+@test(cases={"utf8_with_bom": ("utf-8-sig", "\n"), "utf16": ("utf-16", "\r\n")})
+def a_verifier_file_is_read_as_editors_save_it(encoding, newline):
+    with source_and_target() as (source, _, target):
+        for name in "billing", "shipping":
+            assert SaslKafka(source.ports["kafka"]).alter(name, 1, PASSWORD) == 0
+        file = Path(target.root, "verifiers")
+        text = scram_line("billing") + "  # indented\n    " + scram_line("shipping").replace(" ", "\t")
+        file.write_bytes(text.replace("\n", newline).encode(encoding))
+        imported(target, "kafka", address(source), *LOGIN, "--scram-file", file)
+        assert user_names(target) == ["billing", "guest", "shipping"]
 
 
 @test("slow")

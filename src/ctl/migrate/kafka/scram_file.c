@@ -4,14 +4,18 @@
  *   | offset: 7 … payload: {"type":"USER_SCRAM_CREDENTIAL_RECORD",…}         from kafka-dump-log
  *
  * Errors never quote the file, because it is secret. */
-#include <errno.h>
 #include <stdlib.h>
 
+#include "base/mem.h"
+#include "base/user_text.h"
 #include "ctl/migrate/kafka/kafka_access.h"
 #include "sasl/base64.h"
 #include "sasl/scram.h"
 
 #define PAYLOAD " payload: {"
+#define BLANKS " \t"
+
+enum { FILE_BYTES_MAX = 256 << 20 };
 
 struct credential { /* the strings are borrowed; salt and keys are in base64 */
     struct slice user, salt, stored_key, server_key;
@@ -22,6 +26,15 @@ struct credential { /* the strings are borrowed; salt and keys are in base64 */
 static bool is_scram(int mechanism)
 {
     return mechanism == SASL_SCRAM_SHA_256 || mechanism == SASL_SCRAM_SHA_512;
+}
+
+static const char *last_blank(const char *line)
+{
+    const char *last = NULL;
+
+    while ((line = strpbrk(line, BLANKS)) != NULL)
+        last = line++;
+    return last;
 }
 
 /* All functions below return an error text or NULL. */
@@ -57,14 +70,14 @@ static const char *add(json_t *users, const struct credential *c)
 
 static const char *read_credential(json_t *users, const char *line)
 {
-    const char *space = strrchr(line, ' ');
+    const char *space = last_blank(line);
     struct slice rest = slice_str(space == NULL ? "" : space + 1);
     struct credential c = {.mechanism = sasl_find(slice_cut(&rest, '='))};
 
     if (space == NULL || !is_scram((int)c.mechanism))
         return "expected NAME SCRAM-SHA-512=salt=...,stored_key=...,server_key=...,iterations=N";
     c.user = slice_of(line, (size_t)(space - line));
-    while (c.user.len > 1 && c.user.data[c.user.len - 1] == ' ')
+    while (c.user.len > 1 && strchr(BLANKS, c.user.data[c.user.len - 1]) != NULL)
         c.user.len--;
     while (rest.len != 0) {
         struct slice value = slice_cut(&rest, ','), key = slice_cut(&value, '=');
@@ -109,40 +122,42 @@ static const char *read_record(json_t *users, const char *payload)
     return error;
 }
 
-static const char *read_line(json_t *users, char *line)
+static bool read_line(json_t *users, const char *path, unsigned number, char *line)
 {
-    const char *payload = strstr(line, PAYLOAD);
-    size_t len = strlen(line);
+    const char *payload = strstr(line, PAYLOAD), *error = NULL, *mistake = NULL;
+    size_t len;
 
-    while (len != 0 && strchr(" \t\r\n", line[len - 1]) != NULL)
+    line += strspn(line, BLANKS);
+    for (len = strlen(line); len != 0 && strchr(BLANKS, line[len - 1]) != NULL;)
         line[--len] = '\0';
     if (len == 0 || line[0] == '#')
-        return NULL;
+        return true;
     if (payload != NULL && strstr(payload, "USER_SCRAM_CREDENTIAL_RECORD\"") != NULL)
-        return read_record(users, payload + strlen(PAYLOAD) - 1);
-    return read_credential(users, line);
+        error = read_record(users, payload + strlen(PAYLOAD) - 1);
+    else if ((mistake = user_text_find_mistake(slice_str(line))) == NULL)
+        error = read_credential(users, line);
+    if (mistake != NULL)
+        fprintf(stderr, "gomsgctl: %s:%u: the line %s\n", path, number, mistake);
+    else if (error != NULL)
+        fprintf(stderr, "gomsgctl: %s:%u: %s\n", path, number, error);
+    return mistake == NULL && error == NULL;
 }
 
 json_t *scram_file_read(const char *path)
 {
-    FILE *in = fopen(path, "re");
     json_t *users = json_object();
-    const char *error = NULL;
-    char line[8192];
-    unsigned number = 0;
+    struct buf why = {0};
+    char *text = NULL, *rest;
+    bool good = user_text_read(path, FILE_BYTES_MAX, TEXT_ANY_BYTES, &text, &why) == 0;
 
-    while (in != NULL && error == NULL && fgets(line, sizeof(line), in) != NULL) {
-        number++;
-        error = strchr(line, '\n') == NULL && !feof(in) ? "the line is too long, or not text"
-                                                        : read_line(users, line);
-    }
-    if (error != NULL)
-        fprintf(stderr, "gomsgctl: %s, line %u: %s\n", path, number, error);
-    else if (in == NULL || ferror(in))
-        fprintf(stderr, "gomsgctl: %s: %s\n", path, error = strerror(errno));
-    if (in != NULL)
-        fclose(in);
-    if (error == NULL)
+    if (!good)
+        fprintf(stderr, "gomsgctl: %.*s\n", (int)why.len, (const char *)why.data);
+    rest = text;
+    for (unsigned number = 1; good && rest != NULL; number++)
+        good = read_line(users, path, number, strsep(&rest, "\n"));
+    mem_free(text);
+    buf_fini(&why);
+    if (good)
         return users;
     json_decref(users);
     return NULL;
