@@ -6,7 +6,8 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/fileio.h"
+#include "base/mem.h"
+#include "base/user_text.h"
 #include "s3/private.h"
 
 enum { FILE_MAX = 1 << 20, RENEWAL_RETRY_S = 60 };
@@ -41,51 +42,94 @@ static bool set_fields(struct s3_credentials *c, struct slice id, struct slice s
            copy_field(c->token, sizeof(c->token), token) && c->id[0] != '\0' && c->secret[0] != '\0';
 }
 
-bool s3_parse_credentials(struct slice file, const char *profile, struct s3_credentials *ret)
+/* As in the AWS CLI, the first = or : ends the name. The value is SLICE_NONE if the line has neither. */
+static struct slice cut_name(struct slice line, struct slice *ret_value)
 {
-    struct slice id = SLICE_NONE, secret = SLICE_NONE, token = SLICE_NONE;
-    bool selected = true; /* a file without sections has one profile */
+    size_t len = 0;
 
-    if (slice_begins_with(file, SLICE_LIT("\xef\xbb\xbf")))
-        file = slice_of(file.data + 3, file.len - 3);
-    while (file.len != 0) {
-        struct slice value = trimmed(slice_cut(&file, '\n')), name = trimmed(slice_cut(&value, '='));
-
-        if (slice_begins_with(name, SLICE_LIT("["))) {
-            (void)slice_cut(&name, '[');
-            selected = slice_eq(trimmed(slice_cut(&name, ']')), slice_str(profile));
-        } else if (selected && slice_ieq(name, "aws_access_key_id")) {
-            id = value;
-        } else if (selected && slice_ieq(name, "aws_secret_access_key")) {
-            secret = value;
-        } else if (selected && slice_ieq(name, "aws_session_token")) {
-            token = value;
-        }
-    }
-    return set_fields(ret, id, secret, token);
+    while (len < line.len && line.data[len] != '=' && line.data[len] != ':')
+        len++;
+    *ret_value = len == line.len ? SLICE_NONE : trimmed(slice_of(line.data + len + 1, line.len - len - 1));
+    return trimmed(slice_of(line.data, len));
 }
 
-static int read_file(const char *path, struct buf *out, struct buf *why)
+struct profile {
+    const char *name;
+    bool is_current;
+    struct slice id, secret, token; /* borrowed */
+};
+
+/* Returns the rest of a sentence that begins with "the line", or NULL. */
+static const char *read_line(struct profile *p, struct slice line)
 {
-    int err = file_read(path, FILE_MAX, out);
+    const char *mistake = user_text_find_mistake(line);
+    struct slice value, name = cut_name(line, &value);
+
+    if (line.len == 0 || line.data[0] == '#' || line.data[0] == ';')
+        return NULL;
+    if (mistake != NULL)
+        return mistake;
+    if (line.data[0] == '[') {
+        (void)slice_cut(&line, '[');
+        p->is_current = slice_eq(trimmed(slice_cut(&line, ']')), slice_str(p->name));
+    } else if (p->is_current && value.data == NULL) {
+        return "is neither [PROFILE] nor NAME = VALUE";
+    } else if (p->is_current && slice_ieq(name, "aws_access_key_id")) {
+        p->id = value;
+        for (size_t i = 0; i < value.len; i++)
+            if (!isgraph(value.data[i]) || value.data[i] == '"' || value.data[i] == '\'')
+                return "must have only the key as its value, without quotes or a comment";
+    } else if (p->is_current && slice_ieq(name, "aws_secret_access_key")) {
+        p->secret = value;
+    } else if (p->is_current && slice_ieq(name, "aws_session_token")) {
+        p->token = value;
+    }
+    return NULL;
+}
+
+bool s3_parse_credentials(const char *path, struct slice text, const char *profile,
+                          struct s3_credentials *ret, struct buf *why)
+{
+    struct profile p = {.name = profile, .is_current = true}; /* a file without sections has one profile */
+
+    for (unsigned number = 1; text.len != 0; number++) {
+        const char *mistake = read_line(&p, trimmed(slice_cut(&text, '\n')));
+
+        if (mistake != NULL) {
+            buf_printf(why, "%s:%u: the line %s", path, number, mistake);
+            return false;
+        }
+    }
+    if (set_fields(ret, p.id, p.secret, p.token))
+        return true;
+    if (p.id.len != 0 && p.secret.len != 0)
+        buf_printf(why, "%s: a value of the profile %s is too long or has a control character", path,
+                   profile);
+    else
+        buf_printf(why, "%s has no aws_access_key_id and aws_secret_access_key for the profile %s", path,
+                   profile);
+    return false;
+}
+
+static int read_file(const char *path, char **ret, struct buf *why)
+{
+    struct buf reason = {0};
+    int err = user_text_read(path, FILE_MAX, TEXT_ANY_BYTES, ret, &reason);
 
     if (err != 0)
-        buf_printf(why, "cannot read %s: %s", path, err_text(err));
+        buf_printf(why, "cannot read %s", s3_text(&reason));
+    buf_fini(&reason);
     return err != 0 ? ERR_ACCESS : 0;
 }
 
 static int from_file(const char *path, struct s3_credentials *ret, struct buf *why)
 {
-    const char *profile = s3_env("AWS_PROFILE", "default");
-    struct buf file = {0};
-    int err = read_file(path, &file, why);
+    char *text = NULL;
+    int err = read_file(path, &text, why);
 
-    if (err == 0 && !s3_parse_credentials(buf_slice(&file), profile, ret)) {
-        buf_printf(why, "%s has no aws_access_key_id and aws_secret_access_key for the profile %s", path,
-                   profile);
+    if (err == 0 && !s3_parse_credentials(path, slice_str(text), s3_env("AWS_PROFILE", "default"), ret, why))
         err = ERR_ACCESS;
-    }
-    buf_fini(&file);
+    mem_free(text);
     return err;
 }
 
@@ -93,17 +137,19 @@ static int from_file(const char *path, struct s3_credentials *ret, struct buf *w
 
 static int put_role_request(struct buf *form, struct buf *why)
 {
-    struct buf token = {0};
+    char *token = NULL;
     int err = read_file(s3_env("AWS_WEB_IDENTITY_TOKEN_FILE", ""), &token, why);
 
+    if (err != 0)
+        return err;
     buf_put_str(form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=");
     s3_put_encoded(form, slice_str(s3_env("AWS_ROLE_ARN", "")), false);
     buf_put_str(form, "&RoleSessionName=");
     s3_put_encoded(form, slice_str(s3_env("AWS_ROLE_SESSION_NAME", "gomsg")), false);
     buf_put_str(form, "&WebIdentityToken=");
-    s3_put_encoded(form, trimmed(buf_slice(&token)), false);
-    buf_fini(&token);
-    return err;
+    s3_put_encoded(form, trimmed(slice_str(token)), false);
+    mem_free(token);
+    return 0;
 }
 
 static int store_role(struct s3 *s, struct slice document, struct buf *why)

@@ -55,7 +55,9 @@ int s3_parse_listing(struct slice document, const char *directory, s3_entry_fn *
 
 /* ---- credentials.c ---- */
 int s3_credentials(struct s3 *s, uint64_t deadline_us, struct s3_credentials *ret, struct buf *why);
-bool s3_parse_credentials(struct slice file, const char *profile, struct s3_credentials *ret);
+/* `text` is the result of user_text_read for `path`. */
+bool s3_parse_credentials(const char *path, struct slice text, const char *profile,
+                          struct s3_credentials *ret, struct buf *why);
 
 /* ---- signature.c: AWS Signature Version 4 ---- */
 struct s3_canonical {

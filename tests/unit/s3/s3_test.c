@@ -57,16 +57,38 @@ Test(s3, the_bucket_is_in_the_host_only_where_that_works)
     check_origin("", "b/", NULL);
 }
 
+/* `expected` is "ID SECRET", or the start of the error. */
+static void check_credentials(const char *text, const char *profile, const char *expected)
+{
+    struct s3_credentials c;
+    struct buf result = {0};
+
+    if (s3_parse_credentials("f", slice_str(text), profile, &c, &result))
+        buf_printf(&result, "%s %s%s.", c.id, c.secret, c.token);
+    cr_assert(slice_begins_with(buf_slice(&result), slice_str(expected)), "%s", s3_text(&result));
+    buf_fini(&result);
+}
+
 Test(s3, a_credentials_file_has_profiles)
 {
-    struct slice file =
-        SLICE_LIT("\xef\xbb\xbf[default]\r\naws_access_key_id=a\r\n#aws_secret_access_key=x\r\n"
-                  "[ other ]\r\nAWS_ACCESS_KEY_ID = b\r\naws_secret_access_key = c==\r\n");
-    struct s3_credentials c;
+    const char *text = "[default]\naws_access_key_id=a\n#aws_secret_access_key=x\n"
+                       "[ other ]\nAWS_ACCESS_KEY_ID = b\naws_secret_access_key = c==\n";
 
-    cr_assert_not(s3_parse_credentials(file, "default", &c));
-    cr_assert(s3_parse_credentials(file, "other", &c));
-    cr_assert(strcmp(c.id, "b") == 0 && strcmp(c.secret, "c==") == 0 && c.token[0] == '\0');
+    check_credentials(text, "default", "f has no aws_access_key_id");
+    check_credentials(text, "other", "b c==.");
+}
+
+Test(s3, a_colon_separates_name_and_value_too)
+{
+    check_credentials("; k\xf6ln\n[a:b]\naws_access_key_id: a\naws_secret_access_key:b=:\n", "a:b", "a b=:.");
+    check_credentials("aws_access_key_id = a:1\naws_secret_access_key = b\n", "default", "a:1 b.");
+}
+
+Test(s3, an_unreadable_line_of_credentials_is_named)
+{
+    check_credentials("[default]\naws_access_key_id a\n", "default", "f:2: the line is neither");
+    check_credentials("aws_access_key_id = \"a\"\n", "default", "f:1: the line must have only the key");
+    check_credentials("\naws_secret_access_key =\u00a0b\n", "default", "f:2: the line contains a no-break");
 }
 
 static void describe(const struct s3_entry *e, void *out)
