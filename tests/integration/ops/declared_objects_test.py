@@ -192,6 +192,19 @@ def all_nodes_apply_at_once_and_nobody_gets_in_earlier():
 
 
 @test
+def files_in_utf16_give_the_same_objects():
+    with tempfile.TemporaryDirectory() as folder, Node(*SMALL, "--node.definitions=" + folder) as node:
+        for name, text in FILES.items():
+            Path(folder, name).write_text(text, encoding="utf-16", newline="\r\n")
+        check_declared(node.start())
+        ctl(node, "definitions", "import", folder + "/1.json")
+        ctl(node, "user", "password", "app", "apple")
+        ctl(node, "user", "tags", "app", "monitoring")
+        server = f"127.0.0.1:{node.ports['resp']}"
+        ctl(None, "-s", server, "-u", "app", "--password-file", folder + "/password", "status")
+
+
+@test
 def errors_name_the_place_and_no_password():
     for name, text, expected in [
         ("a.json", '{"users":\n[hunter2]}', ":2: invalid JSON"),
@@ -213,6 +226,7 @@ def errors_name_the_place_and_no_password():
         ("a.json", '{"first_start_only": "true"}', ": first_start_only must"),
         ("a.yaml", "{first_start_only: true, users: [{name: a}]}", ":1: a user needs"),
         ("a.yaml", "delete_when_removed: a", ":1: delete_when_removed must"),
+        ("a.acl", "\nuser\u00a0a on >hunter2", ":2: a line must have the form: user NAME RULE... (line 2 "),
         ("a.txt", "", ": the name must end"),
     ]:
         with mounted({name: text}) as folder:
