@@ -12,6 +12,7 @@
 enum {
     TEXT_MAX = 8192,
     BACKTRACKING_STEPS_MAX = 100000,
+    PROPERTIES_PER_CLASS_MAX = 10,
     HEAP_KIB_MAX = 1024,
     CHARS_PER_STEP = 4,
     DFA_STATES_MIN = 16,
@@ -64,7 +65,7 @@ static void put_with_escaped_hyphens(struct buf *out, struct slice text)
  * start a nested match for each. */
 static int is_unknown_to_re2(pcre2_callout_enumerate_block *block, void *source)
 {
-    static const char *const prefixes[] = {"(*", "(?<=", "(?<!", "(?<*", "(?P>", "\\g", "\\C", "\\K"};
+    static const char *const prefixes[] = {"(*", "(?<=", "(?<!", "(?<*", "(?P>", "\\g", "\\C", "\\K", "\\X"};
     struct slice item =
         slice_of(((struct buf *)source)->data + block->pattern_position, block->next_item_length);
     size_t flags = has_at(item, 0, "(?-") ? 3 : 2;
@@ -75,6 +76,17 @@ static int is_unknown_to_re2(pcre2_callout_enumerate_block *block, void *source)
     if (has_at(item, 0, "(?") && item.len > flags)
         return strchr("=!>*(&+R0123456789", item.data[flags]) != NULL;
     return has_at(item, 0, ")") && item.len > 2 && item.data[item.len - 1] == '+';
+}
+
+/* Each \p of a class is tested separately, which the count of steps does not see. */
+static int has_many_properties(pcre2_callout_enumerate_block *block, void *source)
+{
+    const uint8_t *item = ((struct buf *)source)->data + block->pattern_position;
+    unsigned count = 0;
+
+    for (size_t at = 1; at < block->next_item_length; at++)
+        count += item[at - 1] == '\\' && (item[at] == 'p' || item[at] == 'P');
+    return count > PROPERTIES_PER_CLASS_MAX;
 }
 
 static const char *describe_error(int err)
@@ -97,10 +109,11 @@ static const char *describe_error(int err)
     }
 }
 
+/* Without PCRE2_UTF: topic names are ASCII, and folding the case of wide ranges takes seconds. */
 static const char *compile(struct buf *source, pcre2_code **ret)
 {
-    const uint32_t options = PCRE2_ANCHORED | PCRE2_ENDANCHORED | PCRE2_DOLLAR_ENDONLY | PCRE2_UTF |
-                             PCRE2_AUTO_CALLOUT | PCRE2_NO_AUTO_POSSESS;
+    const uint32_t options = PCRE2_ANCHORED | PCRE2_ENDANCHORED | PCRE2_DOLLAR_ENDONLY | PCRE2_AUTO_CALLOUT |
+                             PCRE2_NO_AUTO_POSSESS;
     uint32_t backreferences = 0;
     PCRE2_SIZE at;
     int err;
@@ -111,7 +124,7 @@ static const char *compile(struct buf *source, pcre2_code **ret)
     (void)pcre2_pattern_info(*ret, PCRE2_INFO_BACKREFMAX, &backreferences);
     if (backreferences != 0 || pcre2_callout_enumerate(*ret, is_unknown_to_re2, source) != 0)
         return "invalid or unsupported Perl syntax";
-    return NULL;
+    return pcre2_callout_enumerate(*ret, has_many_properties, source) != 0 ? "expression too large" : NULL;
 }
 
 struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why)

@@ -41,12 +41,34 @@ Test(pattern, the_whole_name_must_match)
     }
 }
 
-Test(pattern, what_re2_refuses_is_refused)
+Test(pattern, invalid_and_expensive_syntax_is_refused)
 {
-    static const char *const texts[] = {
-        "(",       "a)",       "[a",       "[",          "*a",    "a**", "a{2,1}", "(?>a)",
-        "(a)(?1)", "(a)(?-1)", "(*UCP)a",  "a(*ACCEPT)", "(a)*+", "\\",  "(a)\\1", "(?=a)",
-        "(?<!a)b", "[z-a]",    "[[:no:]]", "\\p{",       "\\p",   "(?",  "\\x{1",  "((a{100}){100}){100}"};
+    static const char *const texts[] = {"(",
+                                        "a)",
+                                        "[a",
+                                        "[",
+                                        "*a",
+                                        "a**",
+                                        "a{2,1}",
+                                        "(?>a)",
+                                        "(a)(?1)",
+                                        "(a)(?-1)",
+                                        "(*UCP)a",
+                                        "(?i)[a-\\x{10ffff}]",
+                                        "[\\pN\\pN\\pN\\pN\\pN\\pN\\pN\\pN\\pN\\pN\\pN]",
+                                        "a(*ACCEPT)",
+                                        "(a)*+",
+                                        "\\",
+                                        "(a)\\1",
+                                        "(?=a)",
+                                        "(?<!a)b",
+                                        "[z-a]",
+                                        "[[:no:]]",
+                                        "\\p{",
+                                        "\\p",
+                                        "(?",
+                                        "\\x{1",
+                                        "((a{100}){100}){100}"};
 
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         const char *why = NULL;
