@@ -22,7 +22,7 @@ enum {
 
 struct topic_pattern {
     pcre2_code *code; /* owned */
-    bool needs_dfa;
+    bool has_counts, needs_dfa;
 };
 
 /* ---- compiling ---- */
@@ -137,6 +137,7 @@ struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why)
         buf_put_str(&source, "\\E"); /* has no effect, but options such as (*UCP) are invalid after it */
         put_with_escaped_hyphens(&source, text);
         why = compile(&source, &p->code);
+        p->has_counts = memchr(source.data, '{', source.len) != NULL;
     }
     buf_fini(&source);
     if (why == NULL)
@@ -159,30 +160,34 @@ void topic_pattern_free(struct topic_pattern *p)
 struct progress {
     uint64_t steps;
     size_t position;
+    bool has_counts;
 };
 
+/* No callout shows how far a counted repetition scanned before it failed, so that is charged in advance. */
 static int count_step(pcre2_callout_block *block, void *arg)
 {
     struct progress *p = arg;
 
     if (block->current_position > p->position)
         p->steps += (block->current_position - p->position) / CHARS_PER_STEP;
+    if (p->has_counts)
+        p->steps += (block->subject_length - block->current_position) / (2 * (size_t)CHARS_PER_STEP);
     p->position = block->current_position;
     return ++p->steps > BACKTRACKING_STEPS_MAX ? PCRE2_ERROR_MATCHLIMIT : 0;
 }
 
 /* Returns PCRE2's result, as does match_by_dfa. */
-static int match_by_backtracking(const pcre2_code *code, struct slice name, pcre2_match_data *data,
+static int match_by_backtracking(const struct topic_pattern *p, struct slice name, pcre2_match_data *data,
                                  uint64_t *steps)
 {
     pcre2_match_context *limits = pcre2_match_context_create(NULL);
-    struct progress own = {0};
+    struct progress own = {.has_counts = p->has_counts};
     int found;
 
     CHECK(limits != NULL);
     (void)pcre2_set_callout(limits, count_step, &own);
     (void)pcre2_set_heap_limit(limits, HEAP_KIB_MAX);
-    found = pcre2_match(code, name.data, name.len, 0, 0, data, limits);
+    found = pcre2_match(p->code, name.data, name.len, 0, 0, data, limits);
     pcre2_match_context_free(limits);
     *steps += own.steps;
     return found;
@@ -219,7 +224,7 @@ enum pattern_result topic_pattern_match(struct topic_pattern *p, struct slice na
     CHECK(data != NULL);
     name = name.len == 0 ? SLICE_LIT("") : name;
     if (!p->needs_dfa) {
-        found = match_by_backtracking(p->code, name, data, steps);
+        found = match_by_backtracking(p, name, data, steps);
         p->needs_dfa = found == PCRE2_ERROR_MATCHLIMIT || found == PCRE2_ERROR_HEAPLIMIT;
     }
     if (p->needs_dfa)

@@ -11,7 +11,7 @@
 /* An id may be requested repeatedly, so entries beyond this response size are refused. */
 #define ANSWER_MAX (16u << 20)
 #define MARKERS_MAX 10000          /* of one request */
-#define PATTERN_STEPS_MAX 20000000 /* the same */
+#define PATTERN_STEPS_MAX 10000000 /* the same */
 
 /* ---- DescribeTransactions ----------------------------------------------------------------- */
 

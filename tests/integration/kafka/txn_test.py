@@ -212,7 +212,7 @@ def administrators_see_transactions_and_abort_one():
         assert [matched(x) for x in (None, "", "i.*", "dl", "(")] == [["idle", "p"], ["idle", "p"], ["idle"], [], 128]
         for i in range(200):
             producer(b, "a" * 200 + str(i))
-        assert (matched("a*7"), matched("(.*){1000}x")) == (["a" * 200 + "7"], 128), "the work is bounded"
+        assert (matched("a*7"), matched("(.*){1000}[xy]")) == (["a" * 200 + "7"], 128), "the work is bounded"
 
         def open_at():
             return [r[5] for r in ask(k, 61, 0, "[s{i}]", [[("t", [0])]], "i[s[ihs[qiiqiq]]]")[1][0][1][0][3]]

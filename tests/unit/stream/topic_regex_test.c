@@ -105,6 +105,18 @@ Test(pattern, a_long_list_of_names_takes_few_steps)
     buf_fini(&text);
 }
 
+Test(pattern, a_repetition_that_fails_late_is_counted)
+{
+    static char name[20000];
+    const char *why;
+    struct topic_pattern *p = topic_pattern_new(SLICE_LIT(".*a{15000}"), &why);
+    uint64_t steps = 0;
+
+    memset(name, 'a', sizeof(name));
+    cr_assert_eq(topic_pattern_match(p, slice_of(name, sizeof(name)), &steps), PATTERN_GAVE_UP);
+    topic_pattern_free(p);
+}
+
 Test(pattern, work_per_name_is_limited)
 {
     static const struct {
