@@ -85,13 +85,16 @@ static reader_fn *reader_for(const char *path)
 }
 
 /* The parsers do not name these causes. */
-static void add_likely_cause(const char *text, struct buf *why)
+static void add_likely_cause(const char *text, bool is_yaml, struct buf *why)
 {
     for (unsigned number = 1; *text != '\0'; number++) {
         struct slice line = slice_of(text, strcspn(text, "\n"));
-        const char *mistake = text[strspn(text, BLANKS)] == '#' ? NULL : user_text_find_mistake(line);
+        size_t indent = strspn(text, BLANKS);
+        const char *mistake = user_text_find_mistake(line);
 
-        if (mistake != NULL) {
+        if (is_yaml && indent < line.len && memchr(text, '\t', indent) != NULL)
+            mistake = "is indented with a tab; YAML allows spaces only";
+        if (mistake != NULL && text[indent] != '#') {
             buf_printf(why, " (line %u %s)", number, mistake);
             return;
         }
@@ -112,7 +115,7 @@ static bool read_file(struct definitions *d, const char *path, struct buf *why)
     if (read == NULL)
         buf_printf(why, "%s: the name must end in .json, .acl, .yaml or .yml", path);
     else if (!good)
-        add_likely_cause(text, why);
+        add_likely_cause(text, read == definitions_read_yaml, why);
     mem_free(text);
     return good;
 }

@@ -227,6 +227,7 @@ def errors_name_the_place_and_no_password():
         ("a.yaml", "{first_start_only: true, users: [{name: a}]}", ":1: a user needs"),
         ("a.yaml", "delete_when_removed: a", ":1: delete_when_removed must"),
         ("a.acl", "\nuser\u00a0a on >hunter2", ":2: a line must have the form: user NAME RULE... (line 2 "),
+        ("a.yaml", "users:\n\t- a", ":2: found character that cannot start any token (line 2 is indented with a tab"),
         ("a.txt", "", ": the name must end"),
     ]:
         with mounted({name: text}) as folder:
