@@ -22,7 +22,6 @@
 #include "server/findings/findings.h"
 #include "server/no_effect_settings.h"
 #include "server/out_of_range_db_warning.h"
-#include "server/admin/doctor_patterns.h"
 #include "server/internal.h"
 #include "server/link/link.h"
 #include "server/common/system_limits.h"

@@ -18,7 +18,7 @@ libserver_a_SOURCES += \
 	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_user_import.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
 	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_list_reassignments.c %D%/admin/admin_policy.c \
 	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/backup_pin_logs.c \
-	%D%/admin/backup_pin_logs.h %D%/admin/doctor_access.c %D%/admin/doctor_patterns.c %D%/admin/doctor_patterns.h %D%/admin/doctor_token_keys.c
+	%D%/admin/backup_pin_logs.h %D%/admin/doctor_access.c %D%/admin/doctor_patterns.c %D%/admin/doctor_token_keys.c
 libserver_a_SOURCES += \
 	%D%/api/api.h %D%/api/binding.c %D%/api/connections.c %D%/api/console.c %D%/api/console.h \
 	%D%/api/console_group_reset.c %D%/api/console_key_edit.c %D%/api/console_produce.c \

@@ -37,6 +37,7 @@ admin_handler admin_cluster_rebalance, admin_cluster_cancel_moves, admin_cluster
 int admin_end_retirement(struct server *s, uint32_t node);
 
 /* These append findings of `gomsgctl doctor`. */
+void doctor_check_patterns(struct server *s, json_t *out);
 void server_check_tls(struct server *s, json_t *out);
 void doctor_check_token_keys(struct server *s, json_t *out);
 void doctor_check_access(struct server *s, json_t *out); /* users with fewer rights since feature level 8 */

@@ -1,5 +1,5 @@
 /* Earlier releases read most patterns as POSIX, and the topology does not record which release stored one. */
-#include "server/admin/doctor_patterns.h"
+#include "server/admin/admin.h"
 
 #include "cluster/topology/acl/rule.h"
 
