@@ -231,7 +231,7 @@ def verifiers_come_from_a_file():
         assert "verifiers:1: the line contains a no-break space" in imported(target, *words, code=2).said
 
 
-@test(cases={"utf8_with_bom": ("utf-8-sig", "\n"), "utf16": ("utf-16", "\r\n")})
+@test(cases={"verifiers_with_a_bom": ("utf-8-sig", "\n"), "verifiers_in_utf16": ("utf-16", "\r\n")})
 def a_verifier_file_is_read_as_editors_save_it(encoding, newline):
     with source_and_target() as (source, _, target):
         for name in "billing", "shipping":
