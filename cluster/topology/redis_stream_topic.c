@@ -14,15 +14,12 @@ bool topo_is_redis_stream(const struct topo_topic *t)
     return t != NULL && t->configs.len != 0 && slice_ieq(topo_topic_config(t, TOPO_REDIS_STREAM), "true");
 }
 
-const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t,
-                                      const struct topo_topic *was)
+const char *topo_redis_stream_refusal(const struct topo_topic *t, const struct topo_topic *was)
 {
     if (was != NULL && topo_is_redis_stream(was) != topo_is_redis_stream(t))
         return TOPO_REDIS_STREAM " is chosen when a topic is created, and cannot be changed";
     if (!topo_is_redis_stream(t))
         return NULL;
-    if (level < TOPO_REDIS_STREAM_LEVEL)
-        return TOPO_REDIS_STREAM " needs feature level 6, which some node does not have yet";
     if (t->partitions != 1)
         return "a topic with " TOPO_REDIS_STREAM " has one partition, since a Redis stream has one order";
     if (topo_topic_is_compacted(t))

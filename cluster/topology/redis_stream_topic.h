@@ -12,8 +12,7 @@
 
 bool topo_is_redis_stream(const struct topo_topic *t); /* NULL is fine */
 /* Returns why the topic is invalid, or NULL. `was` is its previous version, or NULL on creation. */
-const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t,
-                                      const struct topo_topic *was);
+const char *topo_redis_stream_refusal(const struct topo_topic *t, const struct topo_topic *was);
 
 /* Such a topic takes over a key name for all Redis users and receives their writes. Its creator must be
  * allowed to alter the cluster, or to use all keys like a user with an unmodified Redis ACL (access.c). */

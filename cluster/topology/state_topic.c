@@ -50,6 +50,11 @@ void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
     topo_release_topic(s, o);
 }
 
+static bool is_invalid_redis_stream(const struct topo_state *s, const struct topo_topic *t, const struct topo_topic *was)
+{
+    return (s->v.level < TOPO_REDIS_STREAM_LEVEL && topo_is_redis_stream(t)) || topo_redis_stream_refusal(t, was) != NULL;
+}
+
 int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
     struct topo_topic o = {.name = reader_lslice(r)};
@@ -73,7 +78,7 @@ int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_
         ret->id = old->id;
         return ERR_EXISTS;
     }
-    if (topo_redis_stream_refusal(s->v.level, &o, NULL) != NULL)
+    if (is_invalid_redis_stream(s, &o, NULL))
         return ERR_INVALID;
     if (topo_is_redis_stream(&o) && topo_key_layout(&s->v).phase != LAYOUT_STABLE)
         return ERR_BUSY;
@@ -146,7 +151,7 @@ static int set_configs(struct topo_state *s, const struct topo_topic *old, struc
         return ERR_NOT_FOUND;
     o = *old;
     o.configs = configs;
-    if (topo_redis_stream_refusal(s->v.level, &o, old) != NULL)
+    if (is_invalid_redis_stream(s, &o, old))
         return ERR_INVALID;
     change(s, &o);
     return 0;

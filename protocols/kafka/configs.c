@@ -314,7 +314,7 @@ static void alter_one(struct kafka_session *s, struct kafka_admin_item *item, st
     if (item->code == 0) {
         struct topo_topic next = {.partitions = t->partitions, .homes = t->homes, .configs = buf_slice(&pairs)};
 
-        why = topo_redis_stream_refusal(v->level, &next, t);
+        why = topo_redis_stream_refusal(&next, t);
         if (why == NULL)
             why = kafka_tiering_refusal(s->front->options.config, v, next.configs, t);
         if (topo_factor_is_below_min_insync(v, &next) && !topo_factor_is_below_min_insync(v, t))

@@ -173,7 +173,7 @@ static void create_one(struct kafka_session *s, struct kafka_admin_item *item, s
                        const struct kafka_assignment *manual, bool validate_only)
 {
     struct topo_placement placement = kafka_placement_of(s, t, 0, manual, item);
-    const char *why = topo_redis_stream_refusal(kafka_view(s)->level, t, NULL);
+    const char *why = topo_redis_stream_refusal(t, NULL);
 
     if (item->code != 0)
         return;

@@ -122,7 +122,7 @@ static const char *validate_topic(struct server *s, const struct topo_topic *t)
     if (t->name.len >= 2 && memcmp(t->name.data, "__", 2) == 0)
         return "names that begin with two underscores are reserved for the server";
     v = topology_pin(s->topology);
-    why = topo_redis_stream_refusal(v->level, t, NULL);
+    why = topo_redis_stream_refusal(t, NULL);
     if (why == NULL && topo_topic_find(v, t->name) == NULL && kafka_topic_collision(v, t->name) != NULL)
         why = "another topic's name differs from it only in dots and underscores";
     topology_unpin(s->topology);

@@ -12,7 +12,6 @@
 
 enum { TOPIC_PARTITIONS_MAX = 100000 };
 
-#define ANY_LEVEL UINT32_MAX
 #define PRINCIPAL_PREFIX SLICE_LIT("User:")
 
 /* ---- ACLs ---- */
@@ -107,7 +106,7 @@ static bool read_configs(const json_t *item, struct buf *pairs, struct buf *why)
 }
 
 /* ret->configs borrows from `pairs`. */
-static bool read_topic(const json_t *item, uint32_t level, int64_t default_partitions, struct buf *pairs,
+static bool read_topic(const json_t *item, int64_t default_partitions, struct buf *pairs,
                        struct topo_topic *ret, struct buf *why)
 {
     struct slice given = item_text(item, "partitions");
@@ -125,7 +124,7 @@ static bool read_topic(const json_t *item, uint32_t level, int64_t default_parti
         (!slice_to_i64(given, &partitions) || partitions < 1 || partitions > TOPIC_PARTITIONS_MAX))
         return item_error(item, why, "partitions must be from 1 to %d", TOPIC_PARTITIONS_MAX);
     ret->partitions = (uint32_t)partitions;
-    error = topo_redis_stream_refusal(level, ret, NULL);
+    error = topo_redis_stream_refusal(ret, NULL);
     return error == NULL || item_error(item, why, "%s", error);
 }
 
@@ -133,7 +132,7 @@ bool declared_topic_check(const struct definitions *d, const json_t *item, struc
 {
     struct buf pairs = {0};
     struct topo_topic topic;
-    bool good = read_topic(item, ANY_LEVEL, 1, &pairs, &topic, why);
+    bool good = read_topic(item, 1, &pairs, &topic, why);
 
     (void)d;
     buf_fini(&pairs);
@@ -160,7 +159,7 @@ void declared_topic_plan(const struct definitions *d, const struct server *s, co
     int64_t partitions = old != NULL ? old->partitions : CONFIG_GET(s->config, kafka_num_partitions);
     struct buf pairs = {0}, why = {0};
     struct topo_topic topic;
-    bool good = read_topic(item, v->level, partitions, &pairs, &topic, &why);
+    bool good = read_topic(item, partitions, &pairs, &topic, &why);
     const char *refusal =
         good && old == NULL ? kafka_tiering_refusal(s->config, v, topic.configs, NULL) : NULL;
 
