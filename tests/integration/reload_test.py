@@ -306,7 +306,7 @@ OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (
 OF_BUDGETS += ["diag.stall_after"]  # ops/incidents_test.py
 OF_ACK_LEVELS = ["amqp.quorum_queue_ack", "kafka.standalone_fsync"]  # cluster/ack_synced_test.py
 OF_ACK_LEVELS += ["kv.early_pop_reply"]  # resp/early_pop_reply_test.py
-OF_REQUEUE_ORDER = ["amqp.quorum_requeue_order"]  # tests/released/released_test.py
+OF_REQUEUE_ORDER = ["amqp.quorum_requeue_order"]  # tests/released/migration_test.py
 OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py
 OF_QUEUES = ["amqp.non_durable_queues", "amqp.queue_leader_locator"]  # amqp/non_durable_failover_test.py, cluster/placement_test.py
 OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # kafka/compaction_test.py
@@ -317,7 +317,7 @@ OF_THE_CLEANER += ["log.erase_interval"]  # ops/data_erasure_test.py
 def every_option_that_can_be_changed_has_a_row():
     with open(os.path.join(TOP, "src", "config", "options.def")) as f:
         table = re.findall(r"^OPTION\((\w+), (\w+), [^\n]* (?:RELOAD|SHARED), ", f.read(), re.M)
-    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_ACK_LEVELS, *OF_DEAD_LETTERS, *OF_QUEUES, *OF_BUDGETS, *OF_THE_CLEANER, *OF_THE_LAYOUT]) == sorted("%s.%s" % o for o in table)
+    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_ACK_LEVELS, *OF_REQUEUE_ORDER, *OF_DEAD_LETTERS, *OF_QUEUES, *OF_BUDGETS, *OF_THE_CLEANER, *OF_THE_LAYOUT]) == sorted("%s.%s" % o for o in table)
 
 
 @test("slow")

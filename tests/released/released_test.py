@@ -4,7 +4,6 @@ Their backups restore whole, too.
 """
 
 import contextlib
-import os
 import site
 import tarfile
 import tempfile
@@ -16,6 +15,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 import sample_data_level_13
 import sample_data_level_14
 from admin_tools import admin
+from archives import unpack
 from backups import ctl
 from buckets import NAME, moto
 from corruption import set_boot_id
@@ -35,17 +35,6 @@ FROM_LEVEL_13 = [r for r in RELEASES if r.name not in ("b3d4023", "level-6", "88
 FROM_LEVEL_14 = [r for r in FROM_LEVEL_13 if r.name != "01db7d6a"]
 WITH_BACKUPS = [r for r in RELEASES if r.name not in ("b3d4023", "level-6")]
 SIZES = {"one": 1, "three": 3}
-
-
-def unpack(release, name, nodes):
-    """Gives each node the directory that the one in its place had."""
-    with tarfile.open(release / f"{name}.tar.xz") as archive:
-        for i, node in enumerate(nodes, 1):
-            os.makedirs(node.root, exist_ok=True)
-            archive.extractall(node.root, [m for m in archive if m.name.split("/")[0] == f"n{i}"])
-            os.rename(os.path.join(node.root, f"n{i}"), node.data)
-            if name.endswith("-killed"):  # with another boot's id, the kill would count as a power loss
-                set_boot_id(node, uuid.UUID(Path("/proc/sys/kernel/random/boot_id").read_text().strip()).bytes)
 
 
 @contextlib.contextmanager

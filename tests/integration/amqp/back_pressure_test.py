@@ -9,7 +9,6 @@ import socket
 import struct
 import subprocess
 import sys
-import tarfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -23,7 +22,7 @@ from local_cluster import SCALED_CONFIG, Cluster
 from management import Api
 from node import PATIENCE, UNREACHABLE, Node, eventually
 from rig import fault_cluster
-from runner import KEEPS_FREED_MEMORY, TOP, Skip, run_tests, skip_if_sanitized, test
+from runner import KEEPS_FREED_MEMORY, Skip, run_tests, skip_if_sanitized, test
 from wire import Amqp, AmqpClosed, Notified, Resp, shortstr
 
 MIB = 1 << 20
@@ -359,8 +358,9 @@ def dead_letters_for_a_full_target_are_dropped_or_wait_visibly() -> None:
         def purged(q: str) -> bool:
             return bool(c.purge(q) == 0 and pending(q) == 0)
 
-        overflow("default", "full")
-        eventually(lambda: node.metric("gomsg_amqp_letters_dropped_total") == 199 and pending("default") == 0)
+        control.call("GOMSG", "config", "set", "amqp.dead_letter_overflow", "drop")
+        overflow("dropped", "full")
+        eventually(lambda: node.metric("gomsg_amqp_letters_dropped_total") == 199 and pending("dropped") == 0)
         overflow("safe", "full", x_dead_letter_strategy="at-least-once")
         overflow("unroutable", "missing", x_dead_letter_strategy="at-least-once")
         control.call("GOMSG", "config", "set", "amqp.dead_letter_overflow", "wait")
@@ -376,11 +376,8 @@ def dead_letters_for_a_full_target_are_dropped_or_wait_visibly() -> None:
 
 
 @test
-def an_upgraded_node_keeps_dead_letters_waiting_until_told_otherwise() -> None:
-    with Node("--cluster.total_partitions=8") as node:
-        with tarfile.open(TOP / "tests/released/level-6/one-stopped.tar.xz") as archive:
-            archive.extractall(node.root)
-        Path(node.root, "n1").rename(node.data)
+def by_default_dead_letters_wait_for_a_full_target() -> None:
+    with Node() as node:
         c, control = Amqp(node.start().ports["amqp"]), Resp(node.control)
         c.declare("target", arguments=table(x_max_length=1, x_overflow="reject-publish"))
         c.declare("source", arguments=into("target", x_max_length=0))

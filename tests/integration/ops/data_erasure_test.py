@@ -6,7 +6,6 @@ import itertools
 import os
 import site
 import tarfile
-import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -179,7 +178,7 @@ def data_deleted_before_a_restart_is_erased_without_clients():
         advance(scenarios)
 
 
-@test("slow", cases={"a_new_cluster_erases_by_default": (False,), "an_upgraded_one_only_if_told": (True,)})
+@test("slow", cases={"a_new_cluster_erases_by_default": (False,), "an_upgraded_one_too": (True,)})
 def default_interval(upgraded):
     with Node("--cluster.total_partitions=8", CLEANER) as node:
         if upgraded:
@@ -190,10 +189,6 @@ def default_interval(upgraded):
         create(node.kafka(), "trimmed", {"segment.ms": "1000"})
         topics.put("trimmed", ("k", SECRET), ("k", KEPT))
         topics.delete_records("trimmed", 1)
-        if upgraded:
-            time.sleep(3)  # many rounds of the cleaner
-            assert files_with(SECRET, [node])
-            node.ctl("config", "set", "log.erase_interval", "1h")
         await_erasure([node])
 
 
