@@ -355,7 +355,8 @@ void login_recheck(struct login *l)
     if (user_was_replaced(l))
         end_login(l, "the user was replaced by that of the source cluster");
     if (l->lacks_account) {
-        if (topo_user_find(view_of(l), l->user) != NULL || topo_user_deletion(view_of(l), l->user) == USER_DELETED)
+        if (topo_user_find(view_of(l), l->user) != NULL ||
+            topo_user_deletion(view_of(l), l->user) == USER_DELETED)
             end_login(l, "a user with the certificate's name was created");
         return;
     }

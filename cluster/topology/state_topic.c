@@ -50,9 +50,11 @@ void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
     topo_release_topic(s, o);
 }
 
-static bool is_invalid_redis_stream(const struct topo_state *s, const struct topo_topic *t, const struct topo_topic *was)
+static bool is_invalid_redis_stream(const struct topo_state *s, const struct topo_topic *t,
+                                    const struct topo_topic *was)
 {
-    return (s->v.level < TOPO_REDIS_STREAM_LEVEL && topo_is_redis_stream(t)) || topo_redis_stream_refusal(t, was) != NULL;
+    return (s->v.level < TOPO_REDIS_STREAM_LEVEL && topo_is_redis_stream(t)) ||
+           topo_redis_stream_refusal(t, was) != NULL;
 }
 
 int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_result *ret)

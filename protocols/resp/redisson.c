@@ -105,8 +105,7 @@ bool redisson_delay_first_ping(struct exec *x)
         return false;
     v = topology_view(f->o.topology);
     node = topology_node_id(f->o.topology);
-    if (may_apply_to(x->s) &&
-        alias_changed_recently(f, generation_of(v, node), worker_now_us(x->w->worker)))
+    if (may_apply_to(x->s) && alias_changed_recently(f, generation_of(v, node), worker_now_us(x->w->worker)))
         delay_ms = (node - 1) % STAGGER_STEPS * STAGGER_STEP_MS;
     return cluster_delay(x, delay_ms);
 }

@@ -67,8 +67,7 @@ int kv_key_rename(struct kv_ctx *from, struct slice key, struct kv_ctx *to, stru
 
     if (!kv_ref_read(from, key, &source))
         return ERR_NOT_FOUND;
-    if (from->kv != to->kv || !kv_may_log_move(from, key) ||
-        !kv_may_log_move(to, to_key)) {
+    if (from->kv != to->kv || !kv_may_log_move(from, key) || !kv_may_log_move(to, to_key)) {
         int err = kv_key_take(from, key, to, to_key, room);
 
         if (err == 0)

@@ -24,7 +24,6 @@
 #define POLL_US 1000000  /* how often to check whether the interval has changed */
 #define SEALED_US 200000 /* for the janitor to checksum the segments that a round has sealed */
 
-
 struct cleaner {
     struct server *server; /* borrowed */
     struct service_thread thread;

@@ -144,9 +144,8 @@ static struct topo_placement place_manually(const struct kafka_session *s, const
         return own_lists(s, manual->factor, buf_slice(&manual->lists));
     else if (!matches_hashed(s, *t, first, manual))
         REFUSE(item, "%s",
-               topo_is_redis_stream(t)
-                   ? "a topic with " TOPO_REDIS_STREAM " has the replicas of its key"
-                   : "a manual assignment must name this cluster's only node");
+               topo_is_redis_stream(t) ? "a topic with " TOPO_REDIS_STREAM " has the replicas of its key"
+                                       : "a manual assignment must name this cluster's only node");
     return (struct topo_placement){0};
 }
 

@@ -13,7 +13,7 @@ struct resp_front;
  * budget. */
 struct maxmemory_context {
     uint32_t nodes;
-    uint64_t eviction_target;  /* of the automatic budget, for all keys including replicas; 0: none */
+    uint64_t eviction_target; /* of the automatic budget, for all keys including replicas; 0: none */
 };
 
 /* The mutex is held while a limit is computed and applied, so that no old one replaces a new one. */

@@ -39,9 +39,8 @@ static void check_name(const struct report *r, struct slice name)
     if (lost.len != 0) {
         buf_printf(&finding, "user %.*s needs an explicit grant for: %.*s", (int)name.len,
                    (const char *)name.data, (int)lost.len, (const char *)lost.data);
-        json_array_append_new(r->rows, json_pack("{s:s, s:s, s:o, s:o}", "check", "access", "level",
-                                                 "ok", "finding",
-                                                 admin_json_slice(buf_slice(&finding)), "advice",
+        json_array_append_new(r->rows, json_pack("{s:s, s:s, s:o, s:o}", "check", "access", "level", "ok",
+                                                 "finding", admin_json_slice(buf_slice(&finding)), "advice",
                                                  admin_json_slice(buf_slice(&advice))));
     }
     buf_fini(&lost);
