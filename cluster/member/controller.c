@@ -395,6 +395,8 @@ static void settle_settings(struct member *m, const struct topology *v)
     struct buf b = {0};
     uint64_t now = member_now_us();
 
+    if (v->level < FEATURE_LEVEL_MIN)
+        return; /* not formed or not upgraded yet: the command would be refused, and its retry would come after the placement */
     if (v->replication_factor != 0 || m->o.replication_factor == 0 || m->o.replication_factor >= TOPO_REPLICAS_MAX || (m->settled_us != 0 && now - m->settled_us < ORDER_AGAIN_US))
         return;
     m->settled_us = now;
