@@ -118,6 +118,7 @@ void bus_require_level(struct bus *b, uint32_t level)
 {
     CHECK(level <= b->options.level_max);
     __atomic_store_n(&b->options.level_min, level, __ATOMIC_RELAXED);
+    __atomic_store_n(&b->knows_level, true, __ATOMIC_RELAXED);
     if (!b->started)
         return;
     tell_all(b, BUS_CONTROL);

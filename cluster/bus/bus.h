@@ -93,7 +93,8 @@ uint16_t bus_port(const struct bus *b);
 
 /* Who we are, once known; before it is registered with a new one, a node says the epoch that it is about to ask for. Later hellos carry it, and those who are connected are told (their peer_up runs again). Control worker, or before bus_start. */
 void bus_set_identity(struct bus *b, const uint8_t cluster_id[16], uint32_t node_id, uint64_t node_epoch);
-/* Replaces bus_options.level_min. Connected peers are told, and older ones disconnect. Control worker, or before bus_start. */
+/* The cluster has reached this level, which replaces bus_options.level_min. Before the first call, peers whose cluster is below level_min are refused.
+ * Connected peers are told, and older ones disconnect. Control worker, or before bus_start. */
 void bus_require_level(struct bus *b, uint32_t level);
 /* The peers to keep connections to: replaces the list; control worker, or before bus_start. Connections to nodes that stay in the list stay, also when their address, id or uuid becomes known. uuid all zero: not known yet (a seed); otherwise no other node is accepted there. Two addresses that turn out to be the same node, or ourselves, are found by uuid
  * and kept as one; what is sent to an address of ourselves is handled here. */

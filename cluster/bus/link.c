@@ -323,10 +323,18 @@ static bool is_copy(const struct link *l)
     return false;
 }
 
+/* A peer's level_min is the level that it has seen its cluster reach; 1: none. Once this node has seen a level that it supports, such a peer only lags. */
+static bool is_of_older_cluster(const struct link *l)
+{
+    return !__atomic_load_n(&l->bus->knows_level, __ATOMIC_RELAXED) && l->theirs.level_min > 1 && l->theirs.level_min < l->mine.level_min;
+}
+
 static enum bus_refusal judge(struct link *l)
 {
     enum bus_refusal code = hello_judge(&l->mine, &l->theirs);
 
+    if (code == REFUSAL_NONE && is_of_older_cluster(l))
+        code = REFUSAL_LEVEL;
     if (code == REFUSAL_NONE && peers_id_taken(l->bus, &l->theirs))
         code = REFUSAL_DISK;
     if (code == REFUSAL_NONE && peers_knows_newer(l->bus, &l->theirs))

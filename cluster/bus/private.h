@@ -313,6 +313,7 @@ struct bus {
     bus_tunnel_handler *tunnel_handler; /* NULL: tunnels are refused */
     void *tunnel_arg;
     bool started;
+    bool knows_level; /* atomic: bus_require_level was called */
     char member_caller[HELLO_ADDRESS_MAX + 1]; /* control worker: the last member that connected, */
     uint64_t member_called_us;                 /* and when */
     _Atomic bool closing;

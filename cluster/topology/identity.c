@@ -8,7 +8,6 @@
 #include "base/buf.h"
 #include "base/crc32c.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -104,11 +103,6 @@ static bool has_raft(const char *data_dir)
 
     mem_free(path);
     return has;
-}
-
-bool identity_is_of_older_cluster(const struct identity *id)
-{
-    return id->level > 1 && id->level < FEATURE_LEVEL_MIN;
 }
 
 int identity_open(const char *data_dir, struct identity *ret, char *why, size_t size)

@@ -26,9 +26,6 @@ struct identity {
     uint64_t epoch;
 };
 
-/* Whether a cluster below FEATURE_LEVEL_MIN wrote the directory. Level 1 had no clusters, and a new node has it too. */
-bool identity_is_of_older_cluster(const struct identity *id);
-
 /* ERR_NOT_FOUND: a new directory; ERR_CORRUPT; ERR_LEVEL: written by a newer version. */
 int identity_load(const char *data_dir, struct identity *ret);
 /* The same, or makes a new one (a chance uuid, no cluster) and writes it; ERR_NOT_FOUND: it is missing beside raft/. On an error the reason stands in why[size]. */

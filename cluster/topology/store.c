@@ -552,8 +552,8 @@ int topology_open(const struct topology_options *o, char *why, size_t why_size, 
     }
     if (t->o.bus != NULL) {
         handle_bus(t);
-        /* An older cluster goes straight to this build's level, so no other build may take part (upgrade.h). */
-        bus_require_level(t->o.bus, identity_is_of_older_cluster(&t->identity) ? EFFECT_LEVEL_MAX : MAX_OF(t->identity.level, (uint32_t)FEATURE_LEVEL_MIN));
+        if (t->identity.level >= FEATURE_LEVEL_MIN)
+            bus_require_level(t->o.bus, t->identity.level);
         if (t->identity.formed) {
             bus_set_identity(t->o.bus, t->identity.cluster_id, t->identity.node_id, t->identity.epoch);
             members_know_cluster(t);

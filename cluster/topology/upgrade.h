@@ -1,8 +1,8 @@
 /* Migrates the topology of an earlier release (rule 10, feature levels).
  *
  * The level. This build serves only from FEATURE_LEVEL_MIN on. The controller of an older cluster raises the
- * level with UPGRADE before any node enters. It does not wait for absent nodes: the bus refuses older builds,
- * so they can return only with this one.
+ * level with UPGRADE before any node enters. It does not wait for absent nodes, which can return only with this
+ * build. No other build may receive the command, so the bus refuses all of them in such a cluster.
  *
  * The defaults. Before STORED_DEFAULTS_LEVEL, some defaults depended on the level at which a cluster was formed
  * (`defaults_level`). Those that affect only capacity or order become the settings `default.<option>` when the

@@ -153,7 +153,7 @@ int server_open_bus(struct server *s)
         return err;
     }
     memcpy(o.node_uuid, id.node_uuid, 16);
-    s->internal->awaits_upgrade = identity_is_of_older_cluster(&id);
+    s->internal->awaits_upgrade = id.level > 1 && id.level < FEATURE_LEVEL_MIN; /* a new node has level 1 */
     /* As a node that joins says it to the controller. */
     o.advertise = advertise = advertise != NULL ? advertise : server_bus_address(s);
     err = bus_open(&o, &s->bus);

@@ -14,7 +14,7 @@ from amqp_methods import table
 from archives import unpack
 from corruption import set_boot_id
 from local_cluster import Cluster, healthy
-from node import PATIENCE, Node, eventually
+from node import PATIENCE, UNREACHABLE, Node, eventually
 from runner import run_tests, test
 from sample_data import check
 from wire import Amqp, crc32c
@@ -41,9 +41,9 @@ def stored(node):
     return {row["name"]: row["value"] for row in admin(node, "config", "get") if row["source"] == "upgrade"}
 
 
-def refuses(member, lowest, highest):
-    """Whether the bus refuses a peer that can work at these feature levels."""
-    hello = struct.pack(">HB16s16sQIQIIII32sB", 1, 0, b"", os.urandom(16), 1, 0, 0, 0, lowest, highest, 100, b"", 0)
+def refuses(member, *levels, cluster=b""):
+    """Whether the bus refuses a peer with this lowest and highest feature level."""
+    hello = struct.pack(">HB16s16sQIQIIII32sB", 1, 0, cluster, os.urandom(16), 1, 0, 0, 0, *levels, 100, b"", 0)
     frame = struct.pack(">HHQ", HELLO, 0, 0) + hello
     with socket.create_connection(("127.0.0.1", member.ports["cluster"]), 10 * PATIENCE) as s:
         s.sendall(struct.pack(">II", len(frame) + 4, crc32c(frame)) + frame)
@@ -57,9 +57,9 @@ def refuses(member, lowest, highest):
 
 
 def files(node):
-    """Without the ledger, whose format every release of clusters reads, and the files of the process."""
+    """Without the ledger, whose format every release of clusters reads, and the files that hold no data."""
     paths = (p for p in Path(node.data).rglob("*") if p.is_file() and "raft" not in p.parts)
-    return {p: p.read_bytes() for p in paths if p.name not in ("ledger", "lock", "gomsgd.pid", "spare")}
+    return {p: p.read_bytes() for p in paths if p.name not in ("ledger", "lock", "gomsgd.pid", "spare", "scrub")}
 
 
 @test("faults", cases={f"a_majority_of_{r}": (r,) for r in OLDER_RELEASES})
@@ -84,10 +84,23 @@ def a_single_node_refuses_older_builds_and_can_be_put_back(release):
         before, was = files(node), level(node)
         node.begin()
         eventually(lambda: "cannot be reached yet" in node.log())
-        assert refuses(node, was, was) and refuses(node, was, 14) and not refuses(node, 15, 15)
+        assert refuses(node, was, was) and refuses(node, was, 14)
+        assert not refuses(node, 14, 14)  # the level has risen while this node was down
+        assert admin(node, "status")["feature_level"] == was
         eventually(lambda: REMEDY in node.log())
         node.kill()
-        assert not {path for path, _ in files(node).items() ^ before.items()}
+        changed = {path for path, _ in files(node).items() ^ before.items()}
+        assert not changed, changed
+
+
+@test("faults")
+def a_new_node_joins_no_cluster_below_level_14():
+    """As a voter it could become the controller, and raise the level above that of the others."""
+    with Cluster(3, start=False) as c:
+        node = c.members[0].begin()
+        cluster = os.urandom(16)
+        assert eventually(lambda: refuses(node, 13, 14, cluster=cluster), retry=UNREACHABLE)
+        assert not refuses(node, 14, 14, cluster=cluster)
 
 
 @test("faults")
@@ -99,6 +112,7 @@ def the_previous_release_is_welcome_until_its_last_node_is_upgraded():
         node = c.members[0]
         eventually(node.is_ready)
         assert level(node) == 14 and not refuses(node, 14, 14) and refuses(node, 13, 13)
+        assert not refuses(node, 13, 14)  # it has not applied the rise yet
         c.members[2].begin()
         eventually(lambda: level(node) == 15)
         assert refuses(node, 14, 14) and stored(node) == {}
