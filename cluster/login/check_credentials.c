@@ -3,6 +3,7 @@
 
 #include "cluster/login/private.h"
 #include "cluster/topology/acl/user_scope.h"
+#include "cluster/topology/upgrade.h"
 
 enum { PASSWORD_MAX = 4096 }; /* longest password checked against verifiers set via Kafka */
 
@@ -111,6 +112,9 @@ static const char *check_named(const struct topology *v, const struct login_cred
     }
     if (!c->admits_guest && slice_eq(c->user, SLICE_LIT("guest")))
         ret->advice = guest_advice;
+    if (u == NULL && c->proof == LOGIN_BY_CERTIFICATE && v != NULL && topo_user_may_be_deleted(v, c->user))
+        return "there is no such user, and its ACLs may be those of a user deleted before an upgrade: delete "
+               "and create them again";
     if (u == NULL)
         return "there is no such user";
     if (c->redis && user_is_barred_from_redis(v, c->user))
