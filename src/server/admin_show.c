@@ -60,6 +60,12 @@ static json_t *connection_counts(struct server *s)
     return a;
 }
 
+/* A node that has not reached its cluster shows the level of its data directory; a new one has level 1 there. */
+static uint32_t feature_level(struct server *s, const struct topology *v)
+{
+    return v->level == 0 && log_store_level(s->logs) > 1 ? log_store_level(s->logs) : v->level;
+}
+
 json_t *admin_status(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     const struct topology *v = topology_pin(s->topology);
@@ -85,7 +91,7 @@ json_t *admin_status(struct server *s, unsigned argc, const struct slice *argv, 
     log_store_stats(s->logs, &stats);
     o = json_pack("{s:s, s:s, s:i, s:s, s:s, s:i, s:I}", "state", server_state_text(s), "version", PACKAGE_VERSION, "node_id",
                   (int)topology_node_id(s->topology), "node_name", s->config->node_name, "cluster_id", cluster,
-                  "feature_level", (int)v->level, "uptime_seconds", (json_int_t)((clock_mono_us() - s->started_us) / 1000000));
+                  "feature_level", (int)feature_level(s, v), "uptime_seconds", (json_int_t)((clock_mono_us() - s->started_us) / 1000000));
     json_object_set_new(o, "listeners", listeners_json(s));
     json_object_set_new(o, "connections", connection_counts(s));
     json_object_set_new(o, "partitions", json_pack("{s:i, s:i, s:i}", "count", (int)partitions_count(s->partitions), "recovered",
