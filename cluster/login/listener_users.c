@@ -1,7 +1,6 @@
 /* Decides which users a listener admits (security.listeners). Pure; any thread. */
 #include <stdio.h>
 
-#include "base/features.h"
 #include "cluster/login/private.h"
 #include "cluster/topology/acl/access.h"
 #include "cluster/topology/acl/user_scope.h"

@@ -2,7 +2,6 @@
 
 #include "base/check.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/member/plan_private.h"
 #include "cluster/topology/empty_replicas.h"

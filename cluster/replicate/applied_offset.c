@@ -3,7 +3,6 @@
  * A high watermark without records waits for a timer, and so does applying it, which saves a message and a
  * lock acquisition per write. Neither waits while the follower has readers or a client is in WAIT. WAIT counts
  * a follower by the applied offset that it reports with its position. */
-#include "base/features.h"
 #include "cluster/replicate/private.h"
 #include "cluster/replicate/received_writes.h"
 #include "io/await_input.h"

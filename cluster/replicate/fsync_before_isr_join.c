@@ -9,7 +9,6 @@
  * After a power failure, rule 19 ranks the last-known replicas by last epoch and end offset. That finds the
  * committed records only if no such replica has different records at their offsets. A synced log therefore
  * commits nothing while a last-known replica may have a divergent tail (rule 12f). */
-#include "base/features.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/reassignment.h"
 

@@ -12,7 +12,6 @@
  * Nothing is lost either way: what is parked was never executed. But a node that stops does not go on, and its successor might lack what was answered: it tries again. */
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/commands.h"

@@ -4,7 +4,6 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/memory_barrier.h"
 #include "base/mem.h"
 #include "base/thread.h"

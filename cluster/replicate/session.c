@@ -9,7 +9,6 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/replicate/private.h"

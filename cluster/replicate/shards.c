@@ -2,7 +2,6 @@
  *
  * Shards replicate independently. They share only node-wide limits, such as the reassignment throttle. */
 #include "base/diag.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "base/thread.h"
 #include "base/vec.h"

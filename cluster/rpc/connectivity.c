@@ -2,7 +2,6 @@
 
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "cluster/topology/partition.h"

@@ -3,7 +3,6 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/empty_replicas.h"

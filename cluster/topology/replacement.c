@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "base/address.h"
-#include "base/features.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/partition.h"
 

@@ -1,6 +1,5 @@
 #include "protocols/amqp/policy.h"
 
-#include "base/features.h"
 #include "protocols/amqp/table.h"
 
 #define DURATION_MAX_MS 315360000000 /* ten years, as for declared arguments */

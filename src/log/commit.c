@@ -15,7 +15,6 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "io/inline_mail.h"
 #include "log/private.h"

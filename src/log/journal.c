@@ -7,7 +7,6 @@
 #include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"

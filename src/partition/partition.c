@@ -8,7 +8,6 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "base/partition_array.h"
 #include "kv/snapshot.h"

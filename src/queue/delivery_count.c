@@ -1,7 +1,6 @@
 /* Counts requeues per message, for x-delivery-count, x-delivery-limit and delayed retries. Each requeue is
  * logged, so counts and retry times survive restarts and failovers. A delivery that is in flight when the
  * leader dies and is never claimed is not counted, because the log does not identify it. */
-#include "base/features.h"
 #include "queue/feature_state_checkpoint.h"
 
 #define HANDLE_COUNT_MAX 127u

@@ -13,7 +13,6 @@
  *               sequence numbers of forwarding nodes
  *             3 be64 queue_began_at */
 #include "base/diag.h"
-#include "base/features.h"
 #include "log/topic_compaction.h"
 #include "log/pager.h"
 #include "queue/internal.h"

@@ -12,7 +12,6 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/commands.h"

@@ -1,7 +1,6 @@
 /* Routes a dead-lettered message like a publish to the dead-letter exchange, using the current arguments and
  * policies. Permissions are not checked, because the queue's declaration required them. */
 #include "base/diag.h"
-#include "base/features.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/policy.h"

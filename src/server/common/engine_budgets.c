@@ -2,7 +2,6 @@
 
 #include "base/memory_budget.h"
 #include "base/diag.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "metrics/metrics.h"
 #include "partition/memory_accounting.h"

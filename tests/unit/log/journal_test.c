@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/thread.h"

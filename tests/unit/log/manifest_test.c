@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "base/features.h"
 #include "base/fileio.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "rig.h"

@@ -2,7 +2,6 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "base/features.h"
 #include "cluster/topology/replacement.h"
 #include "world.h"
 

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/bus/interim_reply.h"
 #include "cluster/bus/shards.h"

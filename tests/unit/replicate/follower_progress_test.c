@@ -5,7 +5,6 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "cluster/replicate/codec.h"
 #include "cluster/replicate/private.h"
 #include "fakes.h"

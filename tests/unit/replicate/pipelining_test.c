@@ -2,7 +2,6 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "base/features.h"
 #include "partition/replica_reads.h"
 #include "sim.h"
 

@@ -4,7 +4,6 @@
 #include <pthread.h>
 
 #include "base/clock.h"
-#include "base/features.h"
 #include "sim.h"
 
 static struct sim s;

@@ -10,7 +10,6 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "cluster/replicate/link_private.h"
 #include "fakes.h"
 #include "topic_queue_fixture.h"
