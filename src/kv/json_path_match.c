@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/regex_automaton.h"
+#include "base/regex_cost.h"
 #include "base/vec.h"
 #include "kv/json_path.h"
 #include "kv/table.h"
@@ -106,6 +107,12 @@ static bool is_compiled(struct evaluation *e, const struct path_node *node, stru
                                  slice_eq(slice_of(source->data + prefix, source->len - prefix), pattern)));
 }
 
+/* PCRE compiles the pattern, and then each of its classes for the automaton. */
+static uint64_t compile_steps(struct slice pattern)
+{
+    return REGEX_COMPILE_STEPS + 16 * pattern.len + 2 * pattern_folding_steps(pattern);
+}
+
 static void compile_regex(struct evaluation *e, struct path_node *node, struct slice pattern)
 {
     pattern_free(node->regex);
@@ -123,7 +130,7 @@ static bool matches_regex(struct evaluation *e, struct slice text, struct path_n
 {
     enum pattern_result result = PATTERN_GAVE_UP;
 
-    if (!is_compiled(e, node, pattern) && spend(e, REGEX_COMPILE_STEPS + 16 * pattern.len))
+    if (!is_compiled(e, node, pattern) && spend(e, compile_steps(pattern)))
         compile_regex(e, node, pattern);
     if (node->regex == NULL || !spend(e, REGEX_MATCH_STEPS))
         return false;

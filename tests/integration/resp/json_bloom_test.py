@@ -183,6 +183,11 @@ def a_regular_expression_searches_long_texts() -> None:
             ('JSON.SET d $ ["a","a","x","(","","a(?=b)"]', b"OK"),
             ("JSON.GET d $[?('ab'=~@)]", b'["a","a","","a(?=b)"]'),
         )
+        r.call("JSON.SET", "d", "$", '{"texts":["X"]}')
+        for end in r"\x{10ffff}", r"\o{4177777}", r"\N{U+10ffff}", "\U0010ffff", "\\E\\Q\U0010ffff\\E":
+            for flags, count, expected in ("(?i)", 1, b'["X"]'), ("", 400, b"[]"), ("(?si)", 400, "too expensive"):
+                r.call("JSON.SET", "d", "$.p", json.dumps(flags + f"[a-{end}]" * count))
+                check(r, ("JSON.GET d $.texts[?(@=~$.p)]", expected))
 
 
 @test
