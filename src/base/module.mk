@@ -4,6 +4,7 @@ libbase_a_SOURCES = \
 	%D%/avx.h %D%/crc32c.c %D%/crc32c.h %D%/decimal.h %D%/diag.c %D%/diag.h %D%/engine_budget.c %D%/engine_budget.h %D%/err.c %D%/err.def %D%/err.h \
 	%D%/regex.c %D%/regex.h %D%/regex_automaton.c %D%/regex_automaton.h \
 	%D%/regex_cost.c %D%/regex_cost.h \
+	%D%/posix_syntax.c %D%/posix_syntax.h \
 	%D%/features.def %D%/features.h \
 	%D%/user_text.c %D%/user_text.h %D%/utf8.c %D%/utf8.h \
 	%D%/vec.h \

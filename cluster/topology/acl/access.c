@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/vec.h"
+#include "base/posix_syntax.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/acl/principal.h"
 #include "cluster/topology/events/events.h"
@@ -76,7 +77,9 @@ static void prepare_name(struct entry *e, struct slice user)
     e->fixed = r->name;
     if (r->form == RULE_REGEX) {
         e->fixed.len = 0;
-        e->regex = rule_regex_new(r->name, user, r->vhost, NULL);
+        /* An earlier release may have stored an ambiguous denial, which must not deny less now. */
+        if (!r->deny || posix_differences_of(r->name).ambiguity == NULL)
+            e->regex = rule_regex_new(r->name, user, r->vhost, NULL);
         e->test = REGEX;
     } else if (r->form == RULE_GLOB) {
         e->fixed = fixed_part(r->name);

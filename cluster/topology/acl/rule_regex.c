@@ -1,29 +1,19 @@
 /* Regular expressions in rules and permissions are PCRE, as in RabbitMQ. The state machine never compiles
  * them, so a stored pattern can be invalid (access.c, regex_matches). */
 #include "base/mem.h"
+#include "base/posix_syntax.h"
+#include "base/regex_cost.h"
 #include "cluster/topology/acl/rule.h"
 
 struct rule_regex {
     struct pattern *pattern; /* owned */
 };
 
-/* GNU's operators are literal text to PCRE2, so a denial with one would silently deny nothing. Earlier releases
- * stored such patterns. The meaning of {,n} also depends on the version of PCRE2. */
-static const char *find_gnu_operator(struct slice pattern)
-{
-    for (size_t at = 0; at + 1 < pattern.len; at++) {
-        if (pattern.data[at] == '{' && pattern.data[at + 1] == ',')
-            return "write {0,n} instead of {,n}";
-        if (pattern.data[at] == '\\' && memchr("<>`'", pattern.data[++at], 4) != NULL)
-            return "write \\b, ^ or $ instead of \\<, \\>, \\` and \\', or the character without a backslash";
-    }
-    return NULL;
-}
-
+/* GNU's operators are literal text to PCRE2, so a denial with one would silently deny nothing. */
 struct rule_regex *rule_regex_new(struct slice pattern, struct slice user, struct slice vhost,
                                   struct buf *why)
 {
-    const char *advice = find_gnu_operator(pattern);
+    const char *advice = posix_differences_of(pattern).gnu_operator;
     struct rule_regex *r;
     struct buf text = {0};
 
@@ -34,7 +24,8 @@ struct rule_regex *rule_regex_new(struct slice pattern, struct slice user, struc
     }
     rule_regex_fill(&text, pattern, user, vhost);
     r = mem_zalloc(sizeof(*r));
-    r->pattern = pattern_new(buf_slice(&text), why);
+    if (pattern_check_cost(buf_slice(&text), why))
+        r->pattern = pattern_new(buf_slice(&text), why);
     buf_fini(&text);
     if (r->pattern != NULL)
         return r;

@@ -127,7 +127,7 @@ static bool read_pattern(struct slice text, struct buf *space, struct topo_rule 
         r->form = RULE_REGEX;
         r->name = slice_of(text.data + 1, text.len - 1);
         if (face == FACE_RABBITMQ)
-            return rule_regex_check(r->name, why);
+            return true; /* not compiled: a stored rule with an invalid pattern must be deletable */
         buf_put_str(why, "only queues, exchanges, routing keys and vhosts have regular expressions");
         return false;
     }

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/local_peer.h"
+#include "base/posix_syntax.h"
 #include "cluster/login/tokens.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/acl/user_scope.h"
@@ -267,6 +268,20 @@ static bool validate_rule(const struct server *s, const struct topo_rule *r, uin
     return why->len == 0;
 }
 
+static bool validate_pattern(const struct topo_rule *r, bool deny, struct buf *why)
+{
+    const char *advice;
+
+    if (r->form != RULE_REGEX)
+        return true;
+    if (!rule_regex_check(r->name, why))
+        return false;
+    advice = deny ? posix_differences_of(r->name).ambiguity : NULL;
+    if (advice != NULL)
+        buf_printf(why, "the pattern of a deny rule must mean the same in PCRE and POSIX syntax: %s", advice);
+    return advice == NULL;
+}
+
 static json_t *change(struct server *s, bool add, unsigned argc, const struct slice *argv, struct buf *why)
 {
     unsigned deny = slice_eq(argv[0], SLICE_LIT("--deny"));
@@ -278,7 +293,7 @@ static json_t *change(struct server *s, bool add, unsigned argc, const struct sl
     if (argc - deny < 3) {
         buf_put_str(why, "a rule is USER OPERATION RESOURCE");
     } else if (rule_parse(argv + deny, argc - deny, false, &space, &rule, why) &&
-               (!add || validate_rule(s, &rule, MAY_ALL, why))) {
+               (!add || (validate_pattern(&rule, deny, why) && validate_rule(s, &rule, MAY_ALL, why)))) {
         const char *error;
 
         rule.deny = deny;

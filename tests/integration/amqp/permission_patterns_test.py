@@ -34,7 +34,31 @@ def doctor_lists_the_patterns_that_differ_in_posix():
             admin("permission set", f"u{number}", "/", pattern, pattern, pattern)
         rows = [row for row in admin("doctor") if row["check"] == "patterns"]
         assert sorted(row["finding"].split('"')[1] for row in rows) == sorted(different), rows
-        assert {row["level"] for row in rows} == {"ok"}
+        assert {row["level"] for row in rows} == {"warn"} and all(row["advice"] for row in rows)
+
+
+@test
+def a_deny_rule_must_be_unambiguous_but_deletion_takes_any_pattern():
+    with Node().start() as node:
+        admin = Admin(node)
+        for pattern, advice in (r"[\/]", "omit the backslash"), ("a.*+b", "one quantifier"), (r"\<a", r"write \b"):
+            assert advice in refusal(admin, "acl add --deny ada read", "queue:~" + pattern)
+            assert "no such rule" in refusal(admin, "acl delete --deny ada read", "queue:~" + pattern)
+        for rule in r"ada read queue:~[\/]", "--deny ada read queue:~[{,}]", r"--deny ada read queue:~^\w+\<x\>$":
+            admin("acl add " + rule)
+            admin("acl delete " + rule)
+
+
+@test
+def a_pattern_that_is_slow_to_compile_is_refused():
+    wide, narrow = "(*UTF)(?i)[!-\U0010ffff]", "(*UTF)(?i)[\u0430-\u044f]"
+    with Node().start() as node:
+        admin = Admin(node)
+        admin.user("ada")
+        assert "too wide" in refusal(admin, "permission set ada /", wide, "", "")
+        assert "too wide" in refusal(admin, "policy set / p", wide, '{"max-length":1}')
+        admin("permission set ada /", narrow, "", "")
+        admin("policy set / p", narrow, '{"max-length":1}')
 
 
 if __name__ == "__main__":

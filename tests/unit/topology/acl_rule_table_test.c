@@ -178,6 +178,31 @@ Test(rule, a_stored_posix_pattern_is_replayed_and_grants_nothing)
     buf_fini(&why);
 }
 
+Test(rule, a_stored_denial_denies_no_less_than_in_posix)
+{
+    static const char *const rows[][2] = {{"^secret.*+-prod$", "secret1-prod"},
+                                          {"^secret-[0-9]+?$", "secret-"},
+                                          {"^a{2}?$", ""},
+                                          {"^a{1,2}+a$", "aa"},
+                                          {"[\\/]", "a\\b"},
+                                          {"^[a\\-z]$", "b"},
+                                          {"[(?][\\.]", "(\\"},
+                                          {"a\\0", "a0"}};
+
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        cr_assert_not(is_allowed(rows[i][0], true, rows[i][1]), "%s", rows[i][0]);
+}
+
+Test(rule, a_denial_that_kept_its_meaning_denies_no_more)
+{
+    static const char *const patterns[] = {"[{,}]",        "^\\w+\\<x\\>$", "^a.*?b",     "a??b",
+                                           "[\\\\/]",      "^[a-c\\-.]+$",  "(?:a)[\\/]", "a[*+]",
+                                           "^{username}+", "a\\++"};
+
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
+        cr_assert(is_allowed(patterns[i], true, "z"), "%s", patterns[i]);
+}
+
 Test(rule, a_newline_does_not_evade_a_denial)
 {
     cr_assert_not(is_allowed("^secret.*key$", true, "secret\nkey"));
