@@ -4,6 +4,7 @@
 #include "stream/topic_regex.h"
 
 #define PCRE2_CODE_UNIT_WIDTH 8
+#include <ctype.h>
 #include <pcre2.h>
 
 #include "base/check.h"
@@ -127,6 +128,50 @@ static const char *compile(struct buf *source, pcre2_code **ret)
     return pcre2_callout_enumerate(*ret, has_many_properties, source) != 0 ? "expression too large" : NULL;
 }
 
+struct repetitions {
+    struct slice source;
+    size_t *atom_len; /* owned; by the position of the + that follows a one-character atom, else 0 */
+};
+
+static int find_repetition(pcre2_callout_enumerate_block *block, void *arg)
+{
+    struct repetitions *r = arg;
+    const uint8_t *item = r->source.data + block->pattern_position;
+    size_t len = block->next_item_length;
+
+    len -= len > 2 && item[len - 1] == '?';
+    if (len-- < 2 || item[len] != '+')
+        return 0;
+    if (item[0] == '['    ? item[len - 1] == ']'
+        : item[0] == '\\' ? len == 2 && (ispunct(item[1]) || strchr("dDsSwW", item[1]) != NULL)
+                          : len == 1 && (isalpha(item[0]) || item[0] == '.'))
+        r->atom_len[block->pattern_position + len] = len;
+    return 0;
+}
+
+/* The DFA matcher keeps a state for each count of x+, but only one for xx*. The original stays if the longer
+ * pattern is too large. */
+static void unroll_repetitions(struct topic_pattern *p, struct slice source)
+{
+    struct repetitions r = {source, mem_calloc(source.len, sizeof(size_t))};
+    struct buf unrolled = {0};
+    pcre2_code *code = NULL;
+
+    (void)pcre2_callout_enumerate(p->code, find_repetition, &r);
+    for (size_t at = 0; at < source.len; at++) {
+        buf_put(&unrolled, source.data + at - r.atom_len[at], r.atom_len[at]);
+        buf_put_u8(&unrolled, r.atom_len[at] != 0 ? '*' : source.data[at]);
+    }
+    if (unrolled.len != source.len && compile(&unrolled, &code) == NULL) {
+        pcre2_code_free(p->code);
+        p->code = code;
+    } else {
+        pcre2_code_free(code);
+    }
+    buf_fini(&unrolled);
+    mem_free(r.atom_len);
+}
+
 struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why)
 {
     struct topic_pattern *p = mem_zalloc(sizeof(*p));
@@ -137,6 +182,8 @@ struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why)
         buf_put_str(&source, "\\E"); /* has no effect, but options such as (*UCP) are invalid after it */
         put_with_escaped_hyphens(&source, text);
         why = compile(&source, &p->code);
+        if (why == NULL)
+            unroll_repetitions(p, buf_slice(&source));
         p->has_counts = memchr(source.data, '{', source.len) != NULL;
     }
     buf_fini(&source);

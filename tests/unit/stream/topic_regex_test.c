@@ -88,6 +88,23 @@ Test(pattern, nested_quantifiers_get_the_right_answer)
     cr_assert(matches("(a?){30}a{30}", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"));
 }
 
+Test(pattern, ordinary_patterns_match_the_longest_names)
+{
+    static const char *const texts[] = {"(\\w+\\.?)+-prod", "([a-z]+?-?)+-prod",
+                                        "([a-z0-9]+[._-]?)+(in|prod)"};
+    char name[250];
+
+    memset(name, 'a', sizeof(name));
+    memcpy(name + sizeof(name) - sizeof("-prod"), "-prod", sizeof("-prod"));
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        char either[100];
+
+        snprintf(either, sizeof(either), "(\\w+\\.?)+-dlq|%s", texts[i]);
+        cr_assert(matches(texts[i], name) && matches(either, name), "%s", texts[i]);
+    }
+    cr_assert(matches("\\Qa+.\\E+\\++", "a+..++") && !matches("\\Q.\\E+", ".a"));
+}
+
 Test(pattern, a_long_list_of_names_takes_few_steps)
 {
     struct buf text = {0};
