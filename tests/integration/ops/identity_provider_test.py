@@ -115,6 +115,17 @@ def the_provider_must_be_trusted():
                     assert error in str(e), e
 
 
+@test("faults")
+def a_pending_name_lookup_does_not_block_the_shutdown():
+    with Cluster(1, *SMALL, "--security.token_keys_url=https://idp.invalid/keys", start=False) as cluster:
+        (node,) = cluster.nodes.values()
+        node.env["no_proxy"] = "*"
+        began = Path(node.preload("stuck_lookup"))
+        node.start()
+        eventually(lambda: began.read_bytes().startswith(b"1"), 60)
+        node.stop()
+
+
 def check_redis_scopes(node, idp):
     scopes = "redis:-del redis:+@all redis:~{sub}:* redis:&news"
     r = redis(node, idp.token(scopes), "forward")
