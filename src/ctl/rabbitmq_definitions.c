@@ -68,6 +68,7 @@ static int export_to(const struct ctl_options *o, int argc, char **argv)
     return code;
 }
 
+/* Omits error->text, which quotes the file and so can contain a password. */
 static void print_syntax_error(const char *path, const char *text, const json_error_t *error)
 {
     struct slice rest = slice_str(text), line = SLICE_NONE;
@@ -76,8 +77,8 @@ static void print_syntax_error(const char *path, const char *text, const json_er
     for (int i = 0; i < error->line && rest.data != NULL; i++)
         line = slice_cut(&rest, '\n');
     mistake = user_text_find_mistake(line);
-    fprintf(stderr, "gomsgctl: %s, line %d: %s%s%s\n", path, error->line, error->text,
-            mistake == NULL ? "" : "; the line ", mistake == NULL ? "" : mistake);
+    fprintf(stderr, "gomsgctl: %s, line %d: invalid JSON at column %d%s%s\n", path, error->line,
+            error->column, mistake == NULL ? "" : "; the line ", mistake == NULL ? "" : mistake);
 }
 
 /* Prints the error and returns NULL if the file is not JSON. */
