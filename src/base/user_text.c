@@ -57,6 +57,7 @@ static int normalize(const char *name, struct slice rest, unsigned flags, char *
 
     for (unsigned number = 1; rest.len != 0; number++) {
         bool ended;
+        const uint8_t *start = rest.data;
         struct slice line = cut_line(&rest, &ended);
         const char *mistake = NULL;
 
@@ -69,11 +70,15 @@ static int normalize(const char *name, struct slice rest, unsigned flags, char *
             mem_free(text);
             return ERR_INVALID;
         }
+        if (flags & TEXT_SECRET) {
+            start = number == 1 ? line.data : start;
+            line = slice_of(start, (size_t)(rest.data - start));
+        }
         end = mempcpy(end, line.data, line.len);
-        if (ended)
+        if (ended && !(flags & TEXT_SECRET))
             *end++ = '\n';
     }
-    while ((flags & TEXT_TRIM_END) && end != text && end[-1] == '\n')
+    while ((flags & TEXT_TRIM_END) && end != text && (end[-1] == '\n' || end[-1] == '\r'))
         *--end = '\0';
     *ret = text;
     return 0;

@@ -12,6 +12,7 @@ enum {
     TEXT_ANY_BYTES = 1 << 0, /* keeps bytes that are not UTF-8 */
     TEXT_TRIM_END = 1 << 1,  /* drops the final line ends */
     TEXT_OR_STDIN = 1 << 2,  /* the path "-" is standard input */
+    TEXT_SECRET = 1 << 3,    /* keeps line ends, and byte order marks after the start, as they are */
 };
 
 /* The caller frees *ret. ERR_INVALID: it is not text. ERR_TOO_LARGE: it has more than `max` bytes. */

@@ -57,7 +57,7 @@ int config_variable_read(const char *option, struct config_variable *ret, struct
         return ERR_INVALID;
     }
     ret->from_file = true;
-    return user_text_read(path, CONFIG_FILE_MAX, TEXT_TRIM_END, &ret->value, why);
+    return user_text_read(path, CONFIG_FILE_MAX, TEXT_SECRET | TEXT_TRIM_END, &ret->value, why);
 }
 
 void config_variables_unset(void)

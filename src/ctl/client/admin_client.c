@@ -211,15 +211,33 @@ char *client_listener(const json_t *status, const char *protocol, const struct c
 /* Takes the result of the text reader. Returns its first line (owned), or NULL if there is none. */
 static char *take_first_line(char *text, struct buf *why)
 {
+    size_t len;
+
     if (why->len != 0)
         fprintf(stderr, "gomsgctl: %.*s\n", (int)why->len, (const char *)why->data);
     buf_fini(why);
-    if (text != NULL && text[0] != '\0' && text[0] != '\n') {
-        text[strcspn(text, "\n")] = '\0';
+    len = text == NULL ? 0 : strcspn(text, "\n");
+    while (len != 0 && text[len - 1] == '\r')
+        len--;
+    if (len != 0) {
+        text[len] = '\0';
         return text;
     }
     mem_free(text);
     return NULL;
+}
+
+/* In UTF-16, a line feed is a unit of two bytes, and other units can contain its byte. */
+static bool ends_with_line_feed(const char *line, size_t len)
+{
+    const char *unit = len < 2                            ? NULL
+                       : memcmp(line, "\xff\xfe", 2) == 0 ? "\n\0"
+                       : memcmp(line, "\xfe\xff", 2) == 0 ? "\0\n"
+                                                          : NULL;
+
+    if (unit != NULL)
+        return len % 2 == 0 && memcmp(line + len - 2, unit, 2) == 0;
+    return len != 0 && line[len - 1] == '\n';
 }
 
 /* Leaves the rest of the stream unread. */
@@ -229,9 +247,9 @@ static char *first_line(FILE *f)
     struct buf why = {0};
     size_t len = 0;
 
-    for (int c = 0; c != '\n' && len < sizeof(line) && (c = getc(f)) != EOF;)
+    for (int c; !ends_with_line_feed(line, len) && len < sizeof(line) && (c = getc(f)) != EOF;)
         line[len++] = (char)c;
-    (void)user_text_decode("the input", slice_of(line, len), TEXT_ANY_BYTES, &text, &why);
+    (void)user_text_decode("the input", slice_of(line, len), TEXT_SECRET | TEXT_ANY_BYTES, &text, &why);
     return take_first_line(text, &why);
 }
 
@@ -240,7 +258,7 @@ static char *first_line_of_file(const char *path)
     struct buf why = {0};
     char *text = NULL;
 
-    (void)user_text_read(path, PASSWORD_FILE_MAX, TEXT_ANY_BYTES, &text, &why);
+    (void)user_text_read(path, PASSWORD_FILE_MAX, TEXT_SECRET | TEXT_ANY_BYTES, &text, &why);
     return take_first_line(text, &why);
 }
 

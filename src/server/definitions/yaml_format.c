@@ -106,7 +106,7 @@ static bool read_password_file(json_t *user, const char *path, const char *file,
     char *full = mem_printf("%.*s%s", slash == NULL ? 0 : (int)(slash + 1 - path), path, file),
          *password = NULL;
     struct buf reason = {0};
-    bool good = user_text_read(full, PASSWORD_FILE_MAX, TEXT_TRIM_END, &password, &reason) == 0;
+    bool good = user_text_read(full, PASSWORD_FILE_MAX, TEXT_SECRET | TEXT_TRIM_END, &password, &reason) == 0;
 
     if (good)
         json_object_set_new(user, "password", json_string_nocheck(password));

@@ -41,6 +41,11 @@ Test(user_text, encodings_and_line_ends_give_one_result)
     check(SLICE_LIT(" z "), TEXT_TRIM_END, " z ");
 }
 
+Test(user_text, a_secret_keeps_its_inner_bytes)
+{
+    check(SLICE_LIT("\ufeffa\rb\r\n\ufeffc\r\n"), TEXT_SECRET | TEXT_TRIM_END, "a\rb\r\n\ufeffc");
+}
+
 Test(user_text, an_error_names_the_line_and_the_cause)
 {
     check(SLICE_LIT("z\r\nk\xf6ln"), 0, "f:2: the line is not UTF-8 text");
