@@ -1,5 +1,6 @@
 """The command line of a matrix: every row meets every column, or those that are named."""
 import argparse
+import os
 import signal
 import sys
 import time
@@ -12,7 +13,8 @@ def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callabl
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that everything is cleaned up
     p = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("cells", nargs="*", default=[":"], metavar="ROW:FAULT")
-    p.add_argument("--seed", type=int, default=int(time.time()) % 1000000, help="of the load")
+    seed = int(os.environ.get("GOMSG_FAULT_SEED", time.time())) % 1000000
+    p.add_argument("--seed", type=int, default=seed, help="of the load")
     p.add_argument("--quarter", type=int, choices=(1, 2, 3, 4), help="every fourth cell, for four runs at once")
     p.add_argument("--list", action="store_true")
     o = p.parse_args()

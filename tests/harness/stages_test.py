@@ -158,7 +158,32 @@ def the_search_tries_new_seeds_and_can_repeat_them():
         assert not set(first) & set(search("--seeds", "3"))
         assert search("--seeds", "3", "--start", start, BAD="./raft_sim", code=1) == first
         assert f"not ok - ./raft_sim --start {start} " in c.output
+        failed = [line for line in first if line.startswith("./raft_sim")]
+        assert search("--seconds", "0", BAD="./raft_sim", code=1) == search("--seconds", "0") == failed
         assert search("--seconds", "0", code=1) == []
+
+
+@test
+def a_failed_stage_keeps_its_fault_seed_until_it_passes():
+    def seed(then="", **how):
+        c.run("rounds", rounds=f"echo seed $GOMSG_FAULT_SEED; {then}", **how)
+        return re.search(r"seed (\d+)", c.output)[1]
+
+    with checkout() as c:
+        first = seed(FAILS, code=1)
+        c.write("src/a.c", "2")
+        assert seed(FAILS, code=1) == seed() == first
+        assert {seed(), seed()} != {first}
+
+
+@test
+def stages_with_upgrades_fail_without_the_previous_release():
+    with checkout() as c:
+        c.write("bootstrap", (TOP / "bootstrap").read_text())
+        c.write("tests/released/previous", "0123abcd\n")
+        for stage in "rounds", "matrices", "upgrade":
+            c.run(stage, code=1)
+            assert "the git history lacks the previous release" in c.output, c.output
 
 
 run_tests()
