@@ -107,7 +107,7 @@ GM_NEED([ZLIB],[zlib],[zlib1g-dev],[gzip record batches])
 GM_NEED([YAML],[yaml-0.1],[libyaml-dev],[the configuration file])
 GM_NEED([JANSSON],[jansson >= 2.14],[libjansson-dev],[JSON answers])
 GM_NEED([SMARTCOLS],[smartcols],[libsmartcols-dev],[the tables of gomsgctl])
-GM_NEED([CURL],[libcurl >= 7.68],[libcurl4-openssl-dev],[S3, token key downloads and the HTTP requests of gomsgctl])
+GM_NEED([CURL],[libcurl >= 7.87],[libcurl4-openssl-dev],[S3, token key downloads and the HTTP requests of gomsgctl])
 LIBS="$CURL_LIBS $LIBS"
 GM_NEED([UTF8PROC],[libutf8proc],[libutf8proc-dev],[UTF-8 validation, and case folding in search indexes])
 LIBS="$UTF8PROC_LIBS $LIBS"

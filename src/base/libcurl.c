@@ -30,9 +30,7 @@ void libcurl_prepare(CURL *handle, const char *url, const char *ca, long timeout
     curl_easy_setopt(handle, CURLOPT_NOPROGRESS, 0L);
     curl_easy_setopt(handle, CURLOPT_XFERINFOFUNCTION, is_cancelled);
     curl_easy_setopt(handle, CURLOPT_XFERINFODATA, cancel);
-#if CURL_AT_LEAST_VERSION(7, 87, 0)
     curl_easy_setopt(handle, CURLOPT_QUICK_EXIT, 1L); /* otherwise it waits for a pending name lookup */
-#endif
     if (ca[0] != '\0') {
         curl_easy_setopt(handle, CURLOPT_CAINFO, ca);
         curl_easy_setopt(handle, CURLOPT_CAPATH, NULL);
