@@ -6,7 +6,6 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/regex_cost.h"
 
 enum { STEPS_MAX = 100000, BYTES_PER_STEP = 256, HEAP_KIB_MAX = 1024, PREFIX_MAX = 64 };
 
@@ -52,14 +51,10 @@ struct pattern *pattern_new(struct slice text, struct buf *why)
     PCRE2_UCHAR reason[200];
     PCRE2_SIZE at;
     int err;
-    pcre2_code *code;
+    pcre2_code *code =
+        pcre2_compile(bytes_of(text), text.len, PCRE2_DOLLAR_ENDONLY | PCRE2_AUTO_CALLOUT, &err, &at, NULL);
     struct pattern *p;
 
-    /* Only validation asks for a reason. A stored policy must select the same queues in every release. */
-    if (why != NULL && !pattern_check_cost(text, why))
-        return NULL;
-    code =
-        pcre2_compile(bytes_of(text), text.len, PCRE2_DOLLAR_ENDONLY | PCRE2_AUTO_CALLOUT, &err, &at, NULL);
     if (code == NULL) {
         if (why != NULL && pcre2_get_error_message(err, reason, sizeof(reason)) >= 0)
             buf_printf(why, "{\"%s\",%zu}", (const char *)reason, (size_t)at);

@@ -9,7 +9,7 @@ struct pattern;
 
 enum pattern_result { PATTERN_MISSES, PATTERN_MATCHES, PATTERN_GAVE_UP };
 
-/* NULL if `text` is invalid. With `why`, appends the reason, and also refuses a costly one (regex_cost.h). */
+/* Returns NULL if `text` is invalid, and appends {"reason",position} to `why` (may be NULL). */
 struct pattern *pattern_new(struct slice text, struct buf *why);
 void pattern_free(struct pattern *p); /* NULL is fine */
 /* Unanchored search. Gives up after about a millisecond's worth of steps. */

@@ -1,6 +1,7 @@
 /* Validates runtime parameters. This runs before the proposal, not in the state machine, so the rules may
  * change. Error texts match RabbitMQ's rabbit_parameter_validation. */
 #include "base/regex.h"
+#include "base/regex_cost.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/policy.h"
 
@@ -41,6 +42,9 @@ static bool is_pattern(const char *name, const json_t *value, struct buf *why)
         return false;
     }
     buf_printf(why, "%s should be regular expression but is invalid: ", name);
+    /* Only new policies are checked: a stored one must select the same queues in every release. */
+    if (!pattern_check_cost(slice_str(json_string_value(value)), why))
+        return false;
     p = pattern_new(slice_str(json_string_value(value)), why);
     if (p == NULL)
         return false;
