@@ -55,8 +55,14 @@ static uint32_t wide_character_at(struct slice text, size_t at)
     return has_at(text, at, "U+") ? read_number(text, at + 2, 16) : 0; /* \N{U+...} */
 }
 
-/* The first wide character after each hyphen counts as the end of a range from 0. That needs no parser, and
- * quoting cannot hide a range. */
+/* What can stand between a hyphen and the end of its range: blanks, \Q, \E and the start of \N{U+...}. */
+static bool may_precede_range_end(uint8_t c)
+{
+    return c != 0 && strchr(" \t\\QEN{", c) != NULL;
+}
+
+/* A wide character after a hyphen counts as the end of a range from 0. That needs no parser, and quoting
+ * cannot hide a range. */
 uint64_t pattern_folding_steps(struct slice text)
 {
     bool after_hyphen = false;
@@ -68,7 +74,8 @@ uint64_t pattern_folding_steps(struct slice text)
         uint32_t end = after_hyphen ? wide_character_at(text, at) : 0;
 
         steps += end;
-        after_hyphen = text.data[at] == '-' || (after_hyphen && end == 0);
+        after_hyphen =
+            text.data[at] == '-' || (after_hyphen && end == 0 && may_precede_range_end(text.data[at]));
     }
     return steps;
 }

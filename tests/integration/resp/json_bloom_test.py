@@ -188,6 +188,8 @@ def a_regular_expression_searches_long_texts() -> None:
             for flags, count, expected in ("(?i)", 1, b'["X"]'), ("", 400, b"[]"), ("(?si)", 400, "too expensive"):
                 r.call("JSON.SET", "d", "$.p", json.dumps(flags + f"[a-{end}]" * count))
                 check(r, ("JSON.GET d $.texts[?(@=~$.p)]", expected))
+        r.call("JSON.SET", "d", "$.p", json.dumps("(?i)x|" + "|".join(f"sku-{n} \uc11c" for n in range(400))))
+        check(r, ("JSON.GET d $.texts[?(@=~$.p)]", b'["X"]'))  # these hyphens begin no range
 
 
 @test
