@@ -40,14 +40,20 @@ static void scan_escape(struct scan *s)
         s->found.gnu_operator =
             "write \\b, ^ or $ instead of \\<, \\>, \\` and \\', or the character without a backslash";
     else if (c == '0' || (isdigit(c) && isdigit(peek(s, 1))))
-        s->found.ambiguity = "write \\xHH instead of an octal escape, and \\g{N} for a backreference";
+        s->found.ambiguity =
+            "use a hexadecimal escape instead of an octal one, and \\g{N} for a backreference";
     s->at++;
 }
 
 /* One character, range or [:class:] in brackets. To POSIX, a backslash is an ordinary character there. */
 static void scan_member(struct scan *s)
 {
+    const char *advice = "in brackets, omit the backslash and put - last, as in [._-], or use a hexadecimal "
+                         "escape; write \\\\ for a backslash";
     uint8_t first = peek(s, 0), last = first;
+    /* Both syntaxes then read the next character alike, and POSIX only adds the backslash to the set. */
+    bool is_plain_escape = first == '\\' && ispunct(peek(s, 1)) && !is_one_of(peek(s, 1), "\\[]") &&
+                           (peek(s, 1) != '-' || peek(s, 2) == ']');
 
     if (first == '[' && is_one_of(peek(s, 1), ":.=")) {
         uint8_t mark = peek(s, 1);
@@ -68,9 +74,10 @@ static void scan_member(struct scan *s)
     } else if (first == 0) {
         last = 0;
     }
-    if (first == '\\' || last == '\\')
-        s->found.ambiguity = "in brackets, omit the backslash and put - last, as in [._-], or write \\xHH; "
-                             "write \\\\ for a backslash";
+    if (is_plain_escape)
+        s->found.backslash = advice;
+    else if (first == '\\' || last == '\\')
+        s->found.ambiguity = advice;
     s->at++;
 }
 

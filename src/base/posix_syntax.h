@@ -9,6 +9,7 @@
 struct posix_differences {
     const char *gnu_operator; /* literal text to PCRE; no rule may have one */
     const char *ambiguity;    /* has another meaning in PCRE; no deny rule may have one */
+    const char *backslash;    /* has another meaning only for names that contain a backslash */
 };
 
 /* Finds nothing in a pattern that earlier releases read as PCRE. */

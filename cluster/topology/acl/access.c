@@ -2,8 +2,8 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/vec.h"
 #include "base/posix_syntax.h"
+#include "base/vec.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/acl/principal.h"
 #include "cluster/topology/events/events.h"
@@ -27,6 +27,7 @@ struct entry {
     struct slice fixed;
     enum { EXACT, PREFIX, GLOB, REGEX, SCOPE } test;
     struct rule_regex *regex; /* owned; NULL if the pattern is invalid */
+    bool denies_backslash;    /* it applies to every name that contains one */
     struct rule_hosts hosts;
 };
 
@@ -78,7 +79,10 @@ static void prepare_name(struct entry *e, struct slice user)
     if (r->form == RULE_REGEX) {
         e->fixed.len = 0;
         /* An earlier release may have stored an ambiguous denial, which must not deny less now. */
-        if (!r->deny || posix_differences_of(r->name).ambiguity == NULL)
+        struct posix_differences posix = posix_differences_of(r->name);
+
+        e->denies_backslash = r->deny && posix.backslash != NULL;
+        if (!r->deny || posix.ambiguity == NULL)
             e->regex = rule_regex_new(r->name, user, r->vhost, NULL);
         e->test = REGEX;
     } else if (r->form == RULE_GLOB) {
@@ -267,7 +271,8 @@ static inline bool name_matches(const struct entry *e, struct slice name)
     if (e->test == GLOB)
         return slice_glob(e->rule->name, name, false);
     if (e->test == REGEX)
-        return regex_matches(e, name);
+        return regex_matches(e, name) ||
+               (e->denies_backslash && name.len != 0 && memchr(name.data, '\\', name.len) != NULL);
     return e->test == EXACT && name.len == e->fixed.len;
 }
 

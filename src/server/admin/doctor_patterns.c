@@ -20,7 +20,8 @@ static void add_row(struct report *r, const struct buf *finding, const char *adv
 
 static void check_pattern(struct report *r, struct slice user, struct slice pattern, bool deny)
 {
-    const char *advice = posix_differences_of(pattern).ambiguity;
+    struct posix_differences posix = posix_differences_of(pattern);
+    const char *advice = posix.ambiguity != NULL || deny ? posix.ambiguity : posix.backslash;
     struct buf finding = {0};
 
     buf_printf(&finding, "user %.*s: ", (int)user.len, (const char *)user.data);

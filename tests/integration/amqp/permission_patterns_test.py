@@ -41,7 +41,7 @@ def doctor_lists_the_patterns_that_differ_in_posix():
 def a_deny_rule_must_be_unambiguous_but_deletion_takes_any_pattern():
     with Node().start() as node:
         admin = Admin(node)
-        for pattern, advice in (r"[\/]", "omit the backslash"), ("a.*+b", "one quantifier"), (r"\<a", r"write \b"):
+        for pattern, advice in (r"[\-_]", "omit the backslash"), ("a.*+b", "one quantifier"), (r"\<a", r"write \b"):
             assert advice in refusal(admin, "acl add --deny ada read", "queue:~" + pattern)
             assert "no such rule" in refusal(admin, "acl delete --deny ada read", "queue:~" + pattern)
         for rule in r"ada read queue:~[\/]", "--deny ada read queue:~[{,}]", r"--deny ada read queue:~^\w+\<x\>$":

@@ -187,6 +187,7 @@ Test(rule, a_stored_denial_denies_no_less_than_in_posix)
                                           {"[\\/]", "a\\b"},
                                           {"^[a\\-z]$", "b"},
                                           {"[(?][\\.]", "(\\"},
+                                          {"[\\]x]", "\\x]"},
                                           {"a\\0", "a0"}};
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
@@ -195,9 +196,9 @@ Test(rule, a_stored_denial_denies_no_less_than_in_posix)
 
 Test(rule, a_denial_that_kept_its_meaning_denies_no_more)
 {
-    static const char *const patterns[] = {"[{,}]",        "^\\w+\\<x\\>$", "^a.*?b",     "a??b",
-                                           "[\\\\/]",      "^[a-c\\-.]+$",  "(?:a)[\\/]", "a[*+]",
-                                           "^{username}+", "a\\++"};
+    static const char *const patterns[] = {
+        "[{,}]",      "^\\w+\\<x\\>$", "^a.*?b",       "a??b",  "[\\\\/]",         "^[a-c\\-.]+$",
+        "(?:a)[\\/]", "a[*+]",         "^{username}+", "a\\++", "^tmp\\.[^\\.]+$", "^[a-c\\.\\-]+$"};
 
     for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
         cr_assert(is_allowed(patterns[i], true, "z"), "%s", patterns[i]);
