@@ -32,7 +32,7 @@ _Thread_local uint64_t budget_unreported;
 
 #define RESERVE_FROM (UINT64_C(1) << 20)
 #define NEGLIGIBLE 128u /* less than this is covered by the estimate for a command and its arguments */
-#define MARGIN (UINT64_C(4) << 20)
+#define MARGIN (UINT64_C(5) << 20) /* each half holds a huge page; see budget_claim_admitted */
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
@@ -152,7 +152,7 @@ static uint64_t request_limit(void)
 {
     uint64_t limit = LOAD(budget.limit);
 
-    return limit - MIN_OF(limit / 16, MARGIN);
+    return limit - MIN_OF(limit / 12, MARGIN);
 }
 
 static uint64_t reserved_by_others(void)
@@ -242,10 +242,11 @@ bool budget_must_claim(uint64_t n)
     return n >= (request.reported >= RESERVE_FROM ? NEGLIGIBLE : BUDGET_LARGE);
 }
 
-/* An earlier claim of the request may have fitted exactly, and its last huge page then lies in the margin. */
+/* An earlier claim of the request may have fitted exactly, and its last huge page then lies in the margin.
+ * This claim may touch another one, so it leaves the other half of the margin free. */
 bool budget_claim_admitted(uint64_t n)
 {
-    uint64_t limit = budget_limit() - (budget_limit() - request_limit()) / 4;
+    uint64_t limit = budget_limit() - (budget_limit() - request_limit()) / 2;
 
     return !budget_must_claim(n) || (n < BUDGET_LARGE ? claim(n, limit) : budget_claim_data(n));
 }

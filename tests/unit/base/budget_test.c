@@ -95,10 +95,11 @@ Test(budget, a_small_write_of_an_admitted_request_may_use_the_margin)
     budget_request_begin();
     budget_meter(2 * MIB); /* a long reply */
     budget_sample();
-    budget_request_set_deferred(limit - budget_used() - 3 * MIB / 2); /* within the margin of 4 MiB */
+    budget_request_set_deferred(limit - budget_used() - 3 * MIB); /* within the margin of 5 MiB */
     cr_assert(budget_must_claim(small));
     cr_assert(budget_claim_admitted(small));
-    budget_request_set_deferred(limit);
+    budget_sample();
+    budget_request_set_deferred(limit - budget_used() - 2 * MIB); /* its huge page would reach the limit */
     cr_assert(!budget_claim_admitted(small));
 }
 
