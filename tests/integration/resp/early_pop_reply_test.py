@@ -29,6 +29,9 @@ TIMERS = {"cluster_lease": "30s", "cluster_failure_timeout": "60s", "cluster_rep
 
 def send(node, *commands):
     connection = client(node)
+    if commands[0] == "MULTI":  # these replies are sent on their own if EXEC waits for the partition's lock
+        connection.pipeline([command.split() for command in commands[:-1]])
+        commands = commands[-1:]
     connection.send(b"".join(connection.encode(*command.split()) for command in commands))
     return connection
 
