@@ -4,7 +4,7 @@ import struct
 
 from kafka_flexible import ask, describe_partitions
 from local_cluster import healthy, node_id
-from node import UNREACHABLE, eventually
+from node import PATIENCE, UNREACHABLE, eventually
 from wire import batch
 
 
@@ -16,7 +16,7 @@ class Admin:
 
     def at(self, node):
         assert node != -1, "no leader"
-        return self.nodes[node].kafka()
+        return self.nodes[node].kafka(30 * PATIENCE)  # longer than the timeout in the requests
 
     def create(self, name, count=-1, factor=-1, lists=(), configs=()):
         topic = name, count, struct.pack(">h", factor), list(enumerate(lists))[::-1], list(configs)
