@@ -3,6 +3,8 @@
 #include <criterion/criterion.h>
 #include <string.h>
 
+#include "cluster/topology/commands.h"
+#include "cluster/topology/partition.h"
 #include "sim.h"
 
 static struct sim s;
@@ -102,7 +104,22 @@ static void leave_only_a_snapshot(uint32_t leader)
     cr_assert_eq(log_last_epoch(log_at(3)), -1);
 }
 
-Test(glean, an_old_tail_does_not_continue_a_snapshot)
+/* As if no leader had gone on long enough to have it forgotten. */
+static void make_last_known(uint32_t node)
+{
+    struct topo_partition_change c;
+    struct buf b = {0};
+
+    pthread_mutex_lock(&s.mutex);
+    topo_change_of(&c, topo_partition_at(&s.state.v, 0));
+    pthread_mutex_unlock(&s.mutex);
+    topo_set_add(&c.last_known, node);
+    topo_cmd_partition_change(&b, 0, &c, 1);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+    cr_assert_not(nobody_is_remembered());
+}
+
+static void old_tail_meets_a_snapshot(bool is_last_known)
 {
     begin();
     stop_with_a_tail(1, "lost", 200);
@@ -111,10 +128,22 @@ Test(glean, an_old_tail_does_not_continue_a_snapshot)
     sim_stop(&s, 2);
     sim_stop(&s, 3);
     fence_in_order(1, 2, 3);
+    if (is_last_known)
+        make_last_known(1);
     sim_start(&s, 1);
     sim_start(&s, 3);
     leads_with(3, "committed");
     end_equal();
+}
+
+Test(glean, an_old_tail_does_not_continue_a_snapshot)
+{
+    old_tail_meets_a_snapshot(false);
+}
+
+Test(glean, nor_if_its_replica_is_last_known)
+{
+    old_tail_meets_a_snapshot(true);
 }
 
 Test(glean, the_last_leaders_tail_continues_a_snapshot)
