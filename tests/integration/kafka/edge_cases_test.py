@@ -12,7 +12,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Client, i64
 from kafka_groups import SMALL, commit
-from kafka_records import EAGER, EARLIEST, MAX_TIME, QUICK, create, read
+from kafka_records import EAGER, EARLIEST, MAX_TIME, IDLE, QUICK, create, read
 from kafka_txn import UNSTABLE, Brokers, Consumer, Producer, ask
 from node import Node, eventually
 from runner import run_tests, test
@@ -441,7 +441,7 @@ def an_offset_does_not_expire_under_an_open_transaction():
 
 @test("long")
 def retention_takes_what_is_old_and_nothing_else():
-    with started(QUICK) as node:
+    with started(IDLE) as node:  # the cleaner would roll a segment between two of its batches
         k, t = Client(node), now()
         topics = {
             "unset": ({}, [timed(t, newest=-1)], 0),
@@ -463,6 +463,9 @@ def retention_takes_what_is_old_and_nothing_else():
             put(k, topic, *batches)
         create(k, "witness", {})
         put(k, "witness", timed(1000))
+        node.args.append(QUICK)
+        node.restart()
+        k = Client(node)
         wanted = {topic: row[2] for topic, row in topics.items()} | {"witness": 1}
 
         def starts():
