@@ -169,7 +169,8 @@ def reports_match_the_source(source, standby):
     run(standby, "check lag g 5")
     assert not [row for row in run(standby, "why") if "leader" in row["finding"] or "no consumer" in row["finding"]]
     for region, role in (source, "source"), (standby, "standby"):
-        assert [role in row["finding"] for row in region.gomsg("doctor") if row["check"] == "link"] == [True]
+        rows = [row["finding"] for row in region.gomsg("doctor") if row["check"] == "link"]  # a lag adds others
+        assert [role in row for row in rows if row.startswith("this cluster is the")] == [True], rows
     for path in "/aliveness-test/%2f", "/console/key?name=k1", "/console/topics/t/messages?partition=0&offset=0":
         assert http(standby, "GET", path)[0] == 200, path
 
