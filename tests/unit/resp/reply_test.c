@@ -111,7 +111,7 @@ Test(reply, a_short_reply_may_use_the_margin_of_its_write)
     cr_assert(!reply_has_room(&r, 200), "the margin is used too");
 
     budget_sample();
-    budget_request_set_deferred(limit - budget_used() - 3 * mib / 2); /* within the margin of 4 MiB */
+    budget_request_set_deferred(limit - budget_used() - 3 * mib); /* within the margin of 5 MiB */
     cr_assert(reply_has_room(&r, 200));
     budget_request_end();
     buf_fini(&b);
