@@ -13,7 +13,7 @@ def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callabl
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that everything is cleaned up
     p = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("cells", nargs="*", default=[":"], metavar="ROW:FAULT")
-    seed = int(os.environ.get("GOMSG_FAULT_SEED", time.time())) % 1000000
+    seed = int(os.environ.get("GOMSG_TEST_SEED", time.time())) % 1000000
     p.add_argument("--seed", type=int, default=seed, help="of the load")
     p.add_argument("--quarter", type=int, choices=(1, 2, 3, 4), help="every fourth cell, for four runs at once")
     p.add_argument("--list", action="store_true")

@@ -247,7 +247,7 @@ def main(argv=None):
     o = p.parse_args(argv)
     o.protocols = o.protocols or ("resp,kafka,amqp" if o.short else "resp,kafka,amqp,txn")
     o.config = dict(x.split("=", 1) for x in o.config)
-    o.seed = o.seed if o.seed is not None else int(os.environ.get("GOMSG_FAULT_SEED", time.time())) % 1000000
+    o.seed = o.seed if o.seed is not None else int(os.environ.get("GOMSG_TEST_SEED", time.time())) % 1000000
     if o.list:
         from faults import FAULTS
 

@@ -166,7 +166,7 @@ def the_search_tries_new_seeds_and_can_repeat_them():
 @test
 def a_failed_stage_keeps_its_fault_seed_until_it_passes():
     def seed(then="", **how):
-        c.run("rounds", rounds=f"echo seed $GOMSG_FAULT_SEED; {then}", **how)
+        c.run("rounds", rounds=f"echo seed $GOMSG_TEST_SEED; {then}", **how)
         return re.search(r"seed (\d+)", c.output)[1]
 
     with checkout() as c:
