@@ -12,7 +12,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Client, i64
 from kafka_groups import SMALL, commit
-from kafka_records import EAGER, EARLIEST, MAX_TIME, IDLE, QUICK, create, read
+from kafka_records import EAGER, EARLIEST, IDLE, MAX_TIME, QUICK, create, read
 from kafka_txn import UNSTABLE, Brokers, Consumer, Producer, ask
 from node import Node, eventually
 from runner import run_tests, test
