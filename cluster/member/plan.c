@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "cluster/member/plan_private.h"
 #include "cluster/topology/empty_replicas.h"
+#include "cluster/topology/lag_allowance.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/power_loss.h"
@@ -379,7 +380,7 @@ static void recover(struct work *w, uint32_t index)
     struct topo_partition_change c = current(w, index), *change;
     uint32_t leader;
 
-    if (c.leader != 0 || c.insync.count != 0 || c.eligible.count != 0 || c.last_known.count == 0)
+    if (c.leader != 0 || c.insync.count != 0 || c.eligible.count != 0 || c.last_known.count == 0 || !topo_has_recovery_quorum(w->v, &c))
         return;
     for (unsigned i = 0; i < c.last_known.count; i++) {
         const struct seat *s = seat_of(w, c.last_known.nodes[i]);
@@ -453,7 +454,7 @@ static bool majority_has_waited(const struct work *w, const struct topo_partitio
     return alive > half && waited_ms >= ABSENT_WAIT_MS && slice_eq(topo_config(w->v, "log.fsync"), SLICE_LIT("always"));
 }
 
-/* Rule 19: every last-known replica has all synced writes (rule 12e), so a majority need not wait for the rest. A stale replica
+/* Rule 19: a recovery quorum has all synced writes (rule 12e), so a majority need not wait for the rest. A stale replica
  * counts toward the majority, but is no candidate. The absent stay last known: they may be in the majority that survives next time. */
 static void recover_from_majority(struct work *w, uint32_t index)
 {
@@ -461,7 +462,7 @@ static void recover_from_majority(struct work *w, uint32_t index)
     struct topo_replica_set candidates = {0};
     uint32_t leader;
 
-    if (c.leader != 0 || c.insync.count != 0 || awaits_keys(w, &c))
+    if (c.leader != 0 || c.insync.count != 0 || awaits_keys(w, &c) || !topo_has_recovery_quorum(w->v, &c))
         return;
     for (unsigned i = 0; i < c.last_known.count; i++)
         if (topo_node_alive(topo_node_find(w->v, c.last_known.nodes[i])))
@@ -574,6 +575,8 @@ static void trim(struct work *w, uint32_t index)
         /* Who left the set since its leader vouched for all that was committed may have the only copy of it: the leader lost power, too, perhaps, and has not said so yet (rule 19). */
         if (id == 0 || topo_set_has(&c.eligible, id) || topo_set_has(&c.last_known, id))
             return;
+        if (!topo_may_remove_replica(&c, id, factor_of(w, index)))
+            return; /* until the leader has lowered the lag allowance */
         if (s != NULL)
             s->load--;
         change = touch(w, index);
@@ -623,6 +626,8 @@ static void trim_to_wish(struct work *w, struct topo_partition_change *c, const 
         if (topo_set_has(wish, id) || id == c->leader || topo_set_has(&c->eligible, id) || topo_set_has(&c->last_known, id))
             continue;
         if (topo_set_has(&c->insync, id) && c->insync.count <= factor_of(w, c->index))
+            continue;
+        if (!topo_may_remove_replica(c, id, factor_of(w, c->index)))
             continue;
         if (seat_of(w, id) != NULL)
             seat_of(w, id)->load--;
@@ -908,6 +913,7 @@ int plan_recover(const struct plan_input *in, uint32_t partition, struct topo_pa
     if (leader == 0)
         return ERR_AGAIN;
     elect_by_word(ret, leader);
+    ret->accepts_loss = true;
     ret->last_known.count = 0;
     if (alive.count > 1)
         ret->last_known = alive; /* it pulls what they have more of */

@@ -35,12 +35,12 @@ static bool catch_up(struct future *f, uint32_t index)
 {
     const struct topo_partition *p = topo_partition_at(&f->v, index);
     struct topo_partition_change c;
-    bool changed = p->eligible != 0 || p->last_known != 0;
+    bool changed = p->eligible != 0 || p->last_known != 0 || p->lag_allowance != 0;
 
     if (p->leader == 0)
         return false;
     topo_change_of(&c, p);
-    c.eligible.count = c.last_known.count = 0;
+    c.eligible.count = c.last_known.count = c.lag_allowance = 0;
     for (unsigned i = 0; i < (unsigned)p->replica_count + p->adding_count; i++) {
         const struct topo_node *n = (p->insync >> i & 1) ? NULL : topo_node_find(&f->v, p->members[i]);
 

@@ -179,6 +179,12 @@ static void encode_level_2(const struct topology *v, struct buf *b)
             buf_put_u8(b, p->use);
             buf_put_u8(b, p->factor);
         }
+        if (p->lag_allowance != 0) {
+            buf_put_u8(b, 'l');
+            buf_put_be32(b, p->index);
+            buf_put_u8(b, p->lag_allowance);
+            buf_put_u8(b, p->needs_tail);
+        }
     }
 }
 
@@ -578,6 +584,21 @@ static bool has_record(const struct topology *v, uint32_t index)
     return v->partitions != NULL && index < v->total_partitions && v->partitions->chunks[index / TOPO_CHUNK] != NULL;
 }
 
+static int decode_lag_allowance(struct topo_state *s, struct reader *r)
+{
+    uint32_t index = reader_be32(r);
+    uint8_t allowance = reader_u8(r), needs_tail = reader_u8(r);
+    struct topo_partition p;
+
+    if (!has_record(&s->v, index) || allowance == 0 || allowance >= TOPO_REPLICAS_MAX || needs_tail > 1)
+        return ERR_CORRUPT;
+    p = *topo_partition_at(&s->v, index);
+    p.lag_allowance = allowance;
+    p.needs_tail = needs_tail;
+    topo_partition_edit_put(&(struct topo_partition_edit){.table = s->v.partitions}, &p);
+    return 0;
+}
+
 static int decode_partition_use(struct topo_state *s, struct reader *r)
 {
     uint32_t index = reader_be32(r);
@@ -655,6 +676,7 @@ static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['u'] = decode_user_with_rules, ['v'] = decode_verifiers,  ['c'] = decode_confined,
     ['h'] = decode_foreign_hash,
     ['O'] = decode_partition_use,
+    ['l'] = decode_lag_allowance,
     ['H'] = decode_topic_homes,
     ['m'] = decode_topic_moves,
 };

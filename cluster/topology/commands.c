@@ -325,7 +325,7 @@ void topo_cmd_partition_change(struct buf *out, uint32_t by, const struct topo_p
         buf_put_be32(out, c->index);
         buf_put_be32(out, c->version);
         buf_put_be32(out, c->leader);
-        buf_put_u8(out, (uint8_t)(c->unclean | (c->chosen != 0 && c->chosen == c->replicas.nodes[0]) << 1));
+        buf_put_u8(out, (uint8_t)(c->unclean | (c->chosen != 0 && c->chosen == c->replicas.nodes[0]) << 1 | c->accepts_loss << 2));
         put_set(out, &c->replicas);
         put_set(out, &c->insync);
         put_set(out, &c->eligible);
@@ -345,6 +345,8 @@ void topo_cmd_partition_insync(struct buf *out, const struct topo_insync_request
     put_set(out, &q->insync);
     for (unsigned i = 0; i < q->insync.count; i++)
         buf_put_be64(out, q->epochs[i]);
+    if (q->sets_allowance)
+        buf_put_u8(out, q->lag_allowance);
 }
 
 void topo_cmd_synced_partition_damaged(struct buf *out, uint32_t node, uint64_t node_epoch, uint32_t partition)

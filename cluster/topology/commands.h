@@ -45,6 +45,10 @@ struct topo_partition_change {
     bool unclean;     /* may elect whom neither set allows, and take replicas from nowhere: rule 19, an administrator's word */
     uint32_t chosen;  /* the first replica, when an administrator chose it; forgotten once another is first. From level 3 on */
     struct topo_replica_set replicas, insync, eligible, last_known, adding;
+    bool accepts_loss; /* the leader does not wait for absent replicas, whatever only they have */
+    /* Not part of the command; the state machine derives them. */
+    bool needs_tail, is_handover;
+    uint8_t lag_allowance;
 };
 void topo_change_of(struct topo_partition_change *c, const struct topo_partition *p);
 /* The first placement: total_partitions sets; the first of each leads at epoch 1, all are in sync, since all are empty. ERR_EXISTS; ERR_INVALID: a wrong count, an unknown node, a repeated one. */
@@ -65,6 +69,8 @@ struct topo_insync_request {
     uint32_t version;
     struct topo_replica_set insync;
     uint64_t epochs[TOPO_REPLICAS_MAX]; /* node epochs of its members as the leader knows them (KIP-903) */
+    bool sets_allowance; /* from MAJORITY_COMMIT_LEVEL on: at most lag_allowance members of `insync` lack any committed record */
+    uint8_t lag_allowance;
 };
 void topo_cmd_partition_insync(struct buf *out, const struct topo_insync_request *q);
 /* From a replica that has stopped serving this partition: its copy is damaged below what it vouched for (D6). It leaves every set; what it led is led by another of them, and where neither the in-sync nor the eligible set has

@@ -88,7 +88,7 @@ static void assess_data_loss(struct topology_store *t, struct topology_take_over
     replay_to_end(t, &s);
     for (uint32_t i = 0; i < s.v.total_partitions; i++) {
         const struct topo_partition *p = topo_partition_at(&s.v, i);
-        unsigned copies = 0, whole = 0;
+        unsigned copies = 0, whole = 0, known = 0;
 
         if (p == NULL)
             continue;
@@ -97,7 +97,10 @@ static void assess_data_loss(struct topology_store *t, struct topology_take_over
                 continue;
             copies++;
             whole += ((p->insync | p->eligible) >> k) & 1;
+            known += ((p->insync | p->eligible | p->last_known) >> k) & 1;
         }
+        if (known <= p->lag_allowance)
+            whole = 0;
         ret->whole += whole != 0;
         ret->behind += whole == 0 && copies != 0;
         ret->gone += copies == 0;

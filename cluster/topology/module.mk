@@ -13,6 +13,7 @@ libtopology_a_SOURCES = \
 	%D%/libraries.c %D%/libraries.h %D%/state_libraries.c \
 	%D%/slot_map.c %D%/slot_map.h %D%/state_slot_map.c \
 	%D%/proposal_cost.c %D%/abandoned_queues.c %D%/abandoned_queues.h %D%/orphaned_bindings.c %D%/orphaned_bindings.h %D%/stepwise_vhost_deletion.c %D%/discovery.c %D%/discovery.h %D%/replacement.c %D%/replacement.h %D%/power_loss.c %D%/power_loss.h \
+	%D%/lag_allowance.c %D%/lag_allowance.h \
 	%D%/raft_progress.c %D%/raft_progress.h \
 	%D%/replica_marks.c %D%/replica_marks.h %D%/empty_replicas.c %D%/empty_replicas.h \
 	%D%/again.c %D%/cdc_config.c %D%/cdc_config.h %D%/changes.c %D%/codec.c %D%/commands.c %D%/commands.def %D%/commands.h %D%/form_plan.c %D%/form_plan.h %D%/forming.c %D%/host.c %D%/identity.c %D%/identity.h %D%/join.c %D%/key_layout.c %D%/key_layout.h %D%/keys.c %D%/match.c %D%/members.c \

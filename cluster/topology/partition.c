@@ -4,6 +4,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/empty_replicas.h"
+#include "cluster/topology/lag_allowance.h"
 
 _Static_assert(sizeof(struct topo_partition) == 56, "a node keeps one a partition");
 
@@ -127,6 +128,8 @@ void topo_change_of(struct topo_partition_change *c, const struct topo_partition
         .eligible = topo_eligible(p),
         .last_known = topo_last_known(p),
         .adding = topo_adding(p),
+        .needs_tail = p->needs_tail,
+        .lag_allowance = p->lag_allowance,
     };
 }
 
@@ -153,6 +156,8 @@ void topo_partition_pack(struct topo_partition *p, const struct topo_partition_c
     p->eligible = bits_of(p, &c->eligible);
     p->last_known = bits_of(p, &c->last_known);
     p->chosen = c->chosen != 0 && c->chosen == p->members[0];
+    p->lag_allowance = c->replicas.count > 1 ? c->lag_allowance : 0;
+    p->needs_tail = c->needs_tail && c->leader != 0 && p->lag_allowance != 0;
 }
 
 /* ---- the table ------------------------------------------------------------------------------------------------------------ */
@@ -267,10 +272,13 @@ bool topo_keeps_last_known(const struct topology *v, unsigned electable, unsigne
 
 void topo_change_settle(const struct topology *v, struct topo_partition_change *c)
 {
-    if (c->insync.count >= topo_min_insync_of(v, c->replicas.count) && c->insync.count > 0)
-        c->eligible.count = 0;
     for (unsigned i = 0; i < c->insync.count; i++)
         topo_set_remove(&c->eligible, c->insync.nodes[i]);
+    if (c->insync.count < topo_min_insync_of(v, c->replicas.count) || c->insync.count == 0)
+        return;
+    for (unsigned i = 0; c->lag_allowance != 0 && i < c->eligible.count; i++)
+        topo_set_add(&c->last_known, c->eligible.nodes[i]); /* the ISR may lack some of its records */
+    c->eligible.count = 0;
 }
 
 void topo_change_left(const struct topology *v, struct topo_partition_change *c, uint32_t node)
@@ -328,6 +336,10 @@ void topo_change_elect(const struct topology *v, struct topo_partition_change *c
 
     if (c->leader != 0 && c->leader != not && topo_set_has(&c->insync, c->leader) && topo_node_alive(topo_node_find(v, c->leader)))
         return;
+    if (!topo_has_recovery_quorum(v, c)) {
+        topo_change_go_offline(c);
+        return;
+    }
     leader = first_live(v, &c->replicas, &c->insync, not);
     if (leader == 0 && c->insync.count == 0) {
         struct topo_replica_set with_keys = topo_eligible_with_keys(v, c);
@@ -349,7 +361,7 @@ void topo_change_elect(const struct topology *v, struct topo_partition_change *c
 
 bool topo_change_elect_eligible(const struct topology *v, struct topo_partition_change *c)
 {
-    if (c->leader != 0 || c->insync.count != 0)
+    if (c->leader != 0 || c->insync.count != 0 || !topo_has_recovery_quorum(v, c))
         return false;
     c->leader = first_live(v, &c->replicas, &c->eligible, 0);
     if (c->leader == 0)

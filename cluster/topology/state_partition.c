@@ -5,6 +5,7 @@
 #include "base/slots.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/empty_replicas.h"
+#include "cluster/topology/lag_allowance.h"
 #include "cluster/topology/power_loss.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
@@ -32,6 +33,8 @@ static void put(struct topo_state *s, struct topo_partition_edit *e, const struc
     topo_partition_pack(&n, c);
     n.version++;
     n.epoch += n.leader != p->leader || dropped;
+    if (n.leader != p->leader)
+        n.needs_tail = n.leader != 0 && n.lag_allowance != 0 && !c->is_handover;
     topo_power_loss_update(s, p, &n);
     topo_empty_replicas_update(s, p, &n);
     topo_partition_edit_put(e, &n);
@@ -134,6 +137,8 @@ bool topo_partitions_forget(struct topo_state *s, uint32_t node)
         topo_change_of(&c, p);
         if (topo_is_replica(p, node) && (c.leader == 0 || (topo_set_has(&c.replicas, node) && c.replicas.count == 1)))
             return false;
+        if (c.needs_tail && topo_is_in_election_set(&c, node))
+            return false; /* the same, until the leader has recovered the tail */
     }
     change_all(s, forget, &l);
     return true;
@@ -324,7 +329,7 @@ static int check_change(const struct topology *v, uint32_t by, const struct topo
         return ERR_INVALID;
     if (c->leader != old.leader && topo_node_alive(topo_node_find(v, old.leader)) && by != old.leader)
         return ERR_NOT_LEADER; /* rule 21 */
-    if (c->leader == 0 ? old.leader != 0 || c->insync.count != 0 : !topo_set_has(&c->insync, c->leader) || !topo_node_alive(topo_node_find(v, c->leader)))
+    if (c->leader == 0 ? (old.leader != 0 && !old.needs_tail) || c->insync.count != 0 : !topo_set_has(&c->insync, c->leader) || !topo_node_alive(topo_node_find(v, c->leader)))
         return ERR_INVALID;
     if (c->unclean)
         return 0;
@@ -347,6 +352,7 @@ static void read_change(struct reader *r, struct topo_partition_change *c, bool 
     c->leader = reader_be32(r);
     flags = reader_u8(r);
     c->unclean = flags & 1;
+    c->accepts_loss = flags >> 2 & 1;
     *well = read_set(r, &c->replicas);
     c->chosen = flags >> 1 & 1 && c->replicas.count != 0 ? c->replicas.nodes[0] : 0;
     *well &= read_set(r, &c->insync);
@@ -385,6 +391,9 @@ int topo_apply_partition_change(struct topo_state *s, struct reader *r, struct t
         }
         if (s->v.level < CHOSEN_LEVEL)
             list[i].chosen = 0;
+        list[i].lag_allowance = list[i].accepts_loss ? 0 : p->lag_allowance;
+        list[i].needs_tail = p->needs_tail;
+        list[i].is_handover = p->leader != 0 && by == p->leader;
         put(s, &e, p, &list[i]);
         ret->id++;
     }
@@ -410,7 +419,7 @@ static int check_insync(const struct topology *v, const struct topo_insync_reque
         return ERR_INVALID;
     if (q->version < p->version)
         return ERR_MISMATCH;
-    if (!topo_set_has(&q->insync, q->node))
+    if (!topo_set_has(&q->insync, q->node) || (q->sets_allowance && q->lag_allowance >= q->insync.count))
         return ERR_INVALID;
     for (unsigned i = 0; i < q->insync.count; i++)
         if (!topo_is_replica(p, q->insync.nodes[i]))
@@ -439,6 +448,7 @@ int topo_apply_partition_insync(struct topo_state *s, struct reader *r, struct t
     const struct topo_partition *p;
     struct topo_partition_change c;
     struct topo_partition_edit e;
+    struct topo_replica_set was_insync;
     bool well;
     int err;
 
@@ -450,6 +460,9 @@ int topo_apply_partition_insync(struct topo_state *s, struct reader *r, struct t
     well = read_set(r, &q.insync);
     for (unsigned i = 0; i < q.insync.count; i++)
         q.epochs[i] = reader_be64(r);
+    q.sets_allowance = s->v.level >= MAJORITY_COMMIT_LEVEL && reader_left(r) > 0;
+    if (q.sets_allowance)
+        q.lag_allowance = reader_u8(r);
     if (r->bad)
         return ERR_CORRUPT;
     err = well ? check_insync(&s->v, &q, p) : ERR_INVALID;
@@ -462,14 +475,21 @@ int topo_apply_partition_insync(struct topo_state *s, struct reader *r, struct t
             topo_set_add(&c.replicas, q.insync.nodes[i]);
         }
     }
+    was_insync = c.insync;
     c.insync = q.insync;
     c.last_known.count = 0; /* a leader that speaks has more than any of them (rule 19) */
     /* R28: those who leave now have what was committed so far. */
     for (unsigned i = 0; i < p->replica_count; i++)
         if (p->insync >> i & 1 && !topo_set_has(&c.insync, p->members[i]))
             topo_change_left(&s->v, &c, p->members[i]);
+    c.needs_tail = false;
+    q.sets_allowance &= c.insync.count >= topo_min_insync_of(&s->v, c.replicas.count) && subset(&was_insync, &c.insync);
+    if (q.sets_allowance)
+        c.lag_allowance = 0; /* so that the eligible replicas are forgotten */
     topo_change_settle(&s->v, &c);
-    if (topo_keeps_last_known(&s->v, c.insync.count + c.eligible.count, c.replicas.count))
+    if (q.sets_allowance)
+        c.lag_allowance = q.lag_allowance;
+    else if (c.lag_allowance != 0 || topo_keeps_last_known(&s->v, c.insync.count + c.eligible.count, c.replicas.count))
         keep_last_known(p, &c);
     edit_begin(s, &e);
     put(s, &e, p, &c);

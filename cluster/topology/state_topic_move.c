@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/slots.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_placement.h"
@@ -173,11 +174,14 @@ static int repin(struct topo_state *s, const struct topo_partition *source,
 int32_t topo_begin_move_epoch(struct topo_state *s, uint32_t source, uint32_t target)
 {
     struct topo_partition p = *topo_partition_at(&s->v, target);
-    struct topo_partition_change unchanged;
+    const struct topo_partition *from = topo_partition_at(&s->v, source);
+    struct topo_partition_change c;
 
-    topo_change_of(&unchanged, &p);
-    p.epoch = MAX_OF(p.epoch, topo_partition_at(&s->v, source)->epoch) + 1;
-    topo_put_partition(s, &p, &unchanged);
+    topo_change_of(&c, &p);
+    if (s->v.link_role == LINK_SOURCE)
+        c.lag_allowance = MAX_OF(c.lag_allowance, (uint8_t)from->lag_allowance); /* it must cover the log */
+    p.epoch = MAX_OF(p.epoch, from->epoch) + 1;
+    topo_put_partition(s, &p, &c);
     s->v.topic_move_index = s->v.index + 1;
     return p.epoch;
 }

@@ -78,7 +78,8 @@ bool topo_may_switch(const struct topo_partition *source, const struct topo_part
     return source != target && source->leader != 0 && source->leader == target->leader &&
            source->replica_count == target->replica_count &&
            (is_reserved || topo_insync(target).count == isr.count) &&
-           (source->eligible | source->last_known | target->eligible | target->last_known) == 0;
+           (source->eligible | source->last_known | target->eligible | target->last_known) == 0 &&
+           !source->needs_tail && !target->needs_tail;
 }
 
 bool topo_link_allows_moves(const struct topology *v)

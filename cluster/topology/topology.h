@@ -236,7 +236,9 @@ struct topo_partition {
     uint32_t version;
     uint8_t replica_count, adding_count; /* of members: first the replicas in order of preference, then those being added */
     uint8_t insync, eligible, last_known; /* bit i: members[i] */
-    bool chosen; /* members[0] is first by an administrator's word: balance leaves it there */
+    bool chosen : 1; /* members[0] is first by an administrator's word: balance leaves it there */
+    bool needs_tail : 1; /* the leader was elected without a handover, and may lack committed records (lag_allowance.h) */
+    uint8_t lag_allowance : 3; /* how many members of the three sets may lack a committed record */
     uint8_t use;    /* enum topo_partition_use (placement.h) */
     uint8_t factor; /* its own replication factor; 0: the cluster's */
     uint32_t members[TOPO_REPLICAS_MAX];
