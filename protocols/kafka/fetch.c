@@ -283,6 +283,10 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         return false;
     if (f->isolation == FETCH_READ_COMMITTED && stream_claim_catch_up(p->stream))
         catch_up(s, p->stream);
+    /* An in-sync follower may lack the latest committed records, so only the leader can reject an offset. */
+    if (p->offset > log_end(l) && !partition_leads_standby(partitions_get(s->front->options.partitions, partition)) &&
+        (p->code = kafka_leader_code(s, partition)) != 0)
+        return false;
     /* Between high watermark and end it waits: a new leader's watermark may still be behind what its predecessor told. */
     if (p->offset < p->start || p->offset > log_end(l))
         p->code = KAFKA_ERR_OFFSET_OUT_OF_RANGE;
