@@ -1,6 +1,17 @@
 /* LOG_ENDS (rule 19): how far the logs of a partition go here. Whoever asks compares them when nobody may lead by what the sets say. */
 #include "base/err.h"
-#include "cluster/replicate/private.h"
+#include "cluster/replicate/recovery_quorum.h"
+
+static bool is_complete(const struct rpart *part)
+{
+    LIST_FOREACH (node, &part->logs) {
+        const struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        if (l->log != NULL && log_failed(l->log) != 0 && !rlog_is_of_deleted_object(l))
+            return false;
+    }
+    return recovery_is_complete_here(part);
+}
 
 void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload)
 {
@@ -8,6 +19,7 @@ void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req
     struct reader rd = reader_of(payload);
     uint64_t index = reader_uvarint(&rd);
     int64_t epoch = reader_varint(&rd);
+    bool asks_completeness = reader_left(&rd) > 0;
     struct rpart *part;
     struct buf b = {0};
 
@@ -24,6 +36,8 @@ void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req
         return;
     }
     buf_put_varint(&b, part->rec.epoch);
+    if (asks_completeness)
+        buf_put_u8(&b, is_complete(part));
     LIST_FOREACH(node, &part->logs)
     {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);

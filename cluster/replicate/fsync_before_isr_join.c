@@ -8,7 +8,8 @@
  *
  * After a power failure, rule 19 ranks the last-known replicas by last epoch and end offset. That finds the
  * committed records only if no such replica has different records at their offsets. A synced log therefore
- * commits nothing while a last-known replica may have a divergent tail (rule 12f). */
+ * commits nothing while a last-known replica may have a divergent tail (rule 12f). With a lag allowance,
+ * every election compares the replicas, and this holds for all logs. */
 #include "cluster/replicate/private.h"
 #include "cluster/topology/reassignment.h"
 
@@ -21,6 +22,7 @@ void synced_follow_topology(struct repl_shard *r)
     const struct topology *v = topology_view(r->o.topology);
 
     r->replication_factor = topo_effective_factor(v, v->replication_factor);
+    r->level = v->level;
 }
 
 unsigned rpart_factor(const struct rpart *part)
@@ -95,8 +97,10 @@ bool synced_fears_a_tail(const struct rlog *l)
     for (unsigned i = 0; l->pos != NULL && i < part->follower_count; i++) {
         bool is_prefix = l->pos[i].known && l->pos[i].end > 0;
 
-        if ((outside >> part->followers[i].member & 1) && !is_prefix)
-            return synced_is_promised(l);
+        if (!(outside >> part->followers[i].member & 1))
+            continue;
+        if (part->rec.lag_allowance != 0 ? l->pos[i].may_diverge : !is_prefix && synced_is_promised(l))
+            return true;
     }
     return false;
 }

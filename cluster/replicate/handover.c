@@ -211,6 +211,23 @@ static void proposed(struct topology_proposal *p)
     free_proposal(hp);
 }
 
+static struct handover_proposal *proposal_new(struct repl_shard *r, const struct topo_partition_change *c)
+{
+    struct handover_proposal *hp = mem_zalloc(sizeof(*hp));
+
+    hp->proposal.worker = r->w;
+    hp->proposal.done = proposed;
+    topo_cmd_partition_change(&hp->proposal.command, r->node_id, c, 1);
+    list_push_back(&r->handovers, &hp->node);
+    return hp;
+}
+
+void handover_propose_resignation(struct rpart *part, const struct topo_partition_change *c)
+{
+    CHECK(!rpart_leads(part) && part->rec.needs_tail && c->leader == 0);
+    topology_propose(part->r->o.topology, &proposal_new(part->r, c)->proposal);
+}
+
 static void propose(struct rpart *part, const struct topo_partition *tp)
 {
     struct repl_shard *r = part->r;
@@ -222,12 +239,8 @@ static void propose(struct rpart *part, const struct topo_partition *tp)
     CHECK(part->role == PARTITION_PARKED || rpart_leads_standby(part));
     topo_change_of(&c, tp);
     c.leader = h->to;
-    hp = mem_zalloc(sizeof(*hp));
+    hp = proposal_new(r, &c);
     hp->part = part;
-    hp->proposal.worker = r->w;
-    hp->proposal.done = proposed;
-    topo_cmd_partition_change(&hp->proposal.command, r->node_id, &c, 1);
-    list_push_back(&r->handovers, &hp->node);
     h->proposal = hp;
     topology_propose(r->o.topology, &hp->proposal);
 }

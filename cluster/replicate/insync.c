@@ -12,6 +12,8 @@
 
 #define AGAIN_US 100000
 #define BUSY_LAG_FACTOR 15 /* with the default limit, Kafka's replica.lag.time.max.ms */
+#define JOIN_LAG_US 100000 /* a follower that joins may lack what a majority has committed in this time */
+#define BOUND_AGAIN_US 2000
 #define HEARD_US 1500000 /* an idle session asks about every 600 ms */
 
 struct insync {
@@ -29,6 +31,12 @@ static void free_proposal(struct insync *i)
     mem_free(i);
 }
 
+static void clear_pending(struct rpart *part)
+{
+    part->pending = 0;
+    part->pending_bound = (struct lag_bound){0};
+}
+
 static void proposed(struct topology_proposal *p)
 {
     struct insync *i = CONTAINER_OF(p, struct insync, proposal);
@@ -41,7 +49,7 @@ static void proposed(struct topology_proposal *p)
             part->unsure = i->version; /* it may still be applied: who it adds counts until the record has gone on */
         if (p->err != 0) {
             if (part->unsure != i->version)
-                part->pending = 0;
+                clear_pending(part);
             part->proposal_not_before_us = replication_now_us() + AGAIN_US;
             if (p->err != ERR_MISMATCH && p->err != ERR_AGAIN)
                 diag_warn("an ISR change was refused", "partition=%u version=%u error=%s", part->index, i->version,
@@ -60,6 +68,32 @@ static bool heard_in_this_epoch(struct rpart *part, const struct follower *f)
 
     (void)record_node_active(part->r, f->node_id, &epoch);
     return s != NULL && (s->node_epoch == 0 || s->node_epoch == epoch);
+}
+
+/* Whether a request for this ISR can also set the lag allowance, and so empty the other election sets. */
+static bool can_set_allowance(struct rpart *part, uint32_t insync)
+{
+    const struct part_record *rec = &part->rec;
+    struct lag_bound bound = {insync, majority_wanted_allowance(part, insync)};
+
+    return (rec->lag_allowance != 0 || bound.allowance != 0) && (rec->insync & ~insync) == 0 &&
+           (unsigned)__builtin_popcount(insync) >= rec->min_insync && majority_bound_holds(part, bound);
+}
+
+/* Until the record changes, commits must satisfy every request that may still be applied. */
+static void note_pending(struct rpart *part, const struct topo_insync_request *q, uint32_t insync)
+{
+    const struct part_record *rec = &part->rec;
+    struct lag_bound *pending = &part->pending_bound;
+    struct lag_bound bound = {record_election_sets(rec) | insync, rec->lag_allowance};
+
+    if (q->sets_allowance)
+        bound = (struct lag_bound){insync, q->lag_allowance};
+    if (part->unsure != rec->version)
+        clear_pending(part);
+    part->pending |= insync & ~rec->insync;
+    pending->allowance = pending->members != 0 ? MIN_OF(pending->allowance, bound.allowance) : bound.allowance;
+    pending->members |= bound.members;
 }
 
 static void propose(struct rpart *part, uint32_t insync)
@@ -85,6 +119,8 @@ static void propose(struct rpart *part, uint32_t insync)
         q.epochs[q.insync.count] = epoch;
         q.insync.nodes[q.insync.count++] = rec->nodes[k];
     }
+    q.sets_allowance = can_set_allowance(part, insync);
+    q.lag_allowance = (uint8_t)majority_wanted_allowance(part, insync);
     i = mem_zalloc(sizeof(*i));
     i->r = r;
     i->part = part;
@@ -93,7 +129,7 @@ static void propose(struct rpart *part, uint32_t insync)
     i->proposal.done = proposed;
     topo_cmd_partition_insync(&i->proposal.command, &q);
     part->proposal = i;
-    part->pending = (part->unsure == rec->version ? part->pending : 0) | (insync & ~rec->insync);
+    note_pending(part, &q, insync);
     list_push_back(&r->proposals, &i->node);
     topology_propose(r->o.topology, &i->proposal);
 }
@@ -124,10 +160,12 @@ bool insync_vouch_is_overdue(const struct rpart *part)
 }
 
 /* Whether a request with the current ISR would remove a replica from the last-known set. */
-static bool can_shrink_last_known(const struct rpart *part)
+static bool can_shrink_last_known(struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
 
+    if (rec->lag_allowance != 0)
+        return (rec->last_known & rec->insync) != 0 || (rec->last_known != 0 && can_set_allowance(part, rec->insync));
     if (topo_keeps_last_known(topology_view(part->r->o.topology), (unsigned)__builtin_popcount(rec->insync | rec->eligible),
                               rec->count - (unsigned)__builtin_popcount(rec->adding)))
         return (rec->last_known & rec->insync) != 0;
@@ -136,8 +174,15 @@ static bool can_shrink_last_known(const struct rpart *part)
 
 void insync_vouch(struct rpart *part)
 {
-    if (may_propose(part) && can_shrink_last_known(part) && has_synced(part))
+    uint64_t now = replication_now_us();
+
+    /* Every log calls this, and the check scans all logs. */
+    if (!may_propose(part) || now - part->bound_look_us < BOUND_AGAIN_US)
+        return;
+    if (can_shrink_last_known(part) && has_synced(part))
         propose(part, part->rec.insync);
+    else if (part->rec.lag_allowance != 0)
+        part->bound_look_us = replication_now_us();
 }
 
 /* Any request makes the topology forget the last-known and eligible replicas outside the new ISR. */
@@ -162,12 +207,22 @@ static bool may_vouch(struct rpart *part)
 
     if (part->handover != NULL || !may_propose(part))
         return false;
-    return (can_shrink_last_known(part) && has_synced(part)) ||
-           (rec->eligible != 0 && is_enough(rec) && may_forget_for(part, rec->insync));
+    if (can_shrink_last_known(part) && has_synced(part))
+        return true;
+    return (rec->needs_tail || (rec->eligible != 0 && is_enough(rec)) ||
+            (rec->lag_allowance != majority_wanted_allowance(part, rec->insync) && can_set_allowance(part, rec->insync))) &&
+           may_forget_for(part, rec->insync);
+}
+
+/* Commits do not wait for a joining follower, so under load it may never be level with the high watermark. */
+static bool may_join_behind(struct rlog *l, const struct rpos *pos, uint64_t now)
+{
+    return majority_is_enabled(l->part) && pos->known && log_hw(l->log) <= log_synced(l->log) &&
+           pos->end >= majority_isr_floor(l) && now - pos->caught_us < JOIN_LAG_US;
 }
 
 /* Rule 1: in every log. */
-static bool reached_all(struct rpart *part, unsigned slot)
+static bool reached_all(struct rpart *part, unsigned slot, uint64_t now)
 {
     LIST_FOREACH(node, &part->logs)
     {
@@ -178,7 +233,7 @@ static bool reached_all(struct rpart *part, unsigned slot)
         if (pos == NULL || log_failed(l->log) != 0 || (!pos->behind && pos->known))
             continue;
         end = pos->known ? pos->end : 0;
-        if (end < log_hw(l->log) || end < l->epoch_start || (!pos->known && log_end(l->log) > 0))
+        if ((end < log_hw(l->log) && !may_join_behind(l, pos, now)) || end < l->epoch_start || (!pos->known && log_end(l->log) > 0))
             return false;
     }
     return true;
@@ -189,17 +244,9 @@ static uint64_t lag_max_us(const struct repl_shard *r)
     return (uint64_t)ALOADX(&r->o.replica_lag_max_ms) * 1000;
 }
 
-/* Only the leader still has such a log, until its sweep or while it delivers the queue's dead letters. */
-static bool is_of_deleted_object(const struct rlog *l)
-{
-    if (l->key.kind == LOG_TOPIC)
-        return record_topic(l->part->r, l->key.id) == NULL;
-    return l->key.kind == LOG_QUEUE && topo_queue_by_id(topology_view(l->part->r->o.topology), l->key.id) == NULL;
-}
-
 static bool is_lagging(const struct rlog *l, const struct rpos *pos)
 {
-    return pos != NULL && pos->behind && l->log != NULL && !is_of_deleted_object(l);
+    return pos != NULL && pos->behind && l->log != NULL && !rlog_is_of_deleted_object(l);
 }
 
 /* The time since a follower had everything, over all logs. */
@@ -268,9 +315,9 @@ void insync_joined(struct rpart *part, struct follower *f)
     /* Who has not been heard of for a while only seems to have everything. */
     if (lag_us(part, f, now) > lag_max_us(part->r) || follower_session(part, f) == NULL || now - follower_session(part, f)->heard_us > HEARD_US)
         return;
-    if (!heard_in_this_epoch(part, f) || !record_node_may_join(part->r, f->node_id) || !reached_all(part, (unsigned)(f - part->followers)))
+    if (!heard_in_this_epoch(part, f) || !record_node_may_join(part->r, f->node_id) || !reached_all(part, (unsigned)(f - part->followers), now))
         return;
-    if (!synced_offset_reached_by(part, f))
+    if (!synced_offset_reached_by(part, f) && !can_set_allowance(part, part->rec.insync | 1u << f->member))
         return;
     if (!synced_enough(part, f, now) || !may_forget_for(part, part->rec.insync | 1u << f->member))
         return; /* the scan comes back */
@@ -351,8 +398,10 @@ void insync_note_record(struct rpart *part)
         if (part->proposal != NULL)
             part->proposal->part = NULL;
         part->proposal = NULL;
-        if (part->unsure != rec->version)
-            part->pending = part->unsure = 0;
+        if (part->unsure != rec->version) {
+            clear_pending(part);
+            part->unsure = 0;
+        }
     }
     if (part->insync_known != rec->insync) {
         part->insync_known = rec->insync;
@@ -370,7 +419,8 @@ void insync_forget(struct rpart *part)
     if (part->proposal != NULL)
         part->proposal->part = NULL;
     part->proposal = NULL;
-    part->pending = part->unsure = 0;
+    clear_pending(part);
+    part->unsure = 0;
 }
 
 /* The topology is closed: what it did not answer it will not. */

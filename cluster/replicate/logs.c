@@ -222,6 +222,14 @@ int rlog_open(struct rlog *l)
     return 0;
 }
 
+/* Only the leader still has such a log, until its sweep or while it delivers the queue's dead letters. */
+bool rlog_is_of_deleted_object(const struct rlog *l)
+{
+    if (l->key.kind == LOG_TOPIC)
+        return record_topic(l->part->r, l->key.id) == NULL;
+    return l->key.kind == LOG_QUEUE && topo_queue_by_id(topology_view(l->part->r->o.topology), l->key.id) == NULL;
+}
+
 static void rlog_positions_drop(struct rlog *l)
 {
     if (l->pos == NULL)
@@ -243,6 +251,7 @@ static struct rpos *positions_new(struct rlog *l)
         pos[i].caught_us = l->part->followers[i].caught_us == 0 ? 0 : now;
         pos[i].log = l;
         pos[i].slot = i;
+        pos[i].may_diverge = !l->part->followers[i].verified;
         pos[i].hw_sent = pos[i].start_sent = -1;
     }
     return pos;
@@ -331,6 +340,7 @@ static void rlog_drop(struct rlog *l, bool delete_files)
     list_remove(&l->report);
     list_remove(&l->cut_node);
     list_remove(&l->follow_node);
+    list_remove(&l->late_node);
     list_remove(&l->node);
     if (part->main == l)
         part->main = NULL;

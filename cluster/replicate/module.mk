@@ -9,3 +9,6 @@ libreplicate_a_SOURCES += \
 libreplicate_a_SOURCES += %D%/queue_checkpoint.c %D%/queue_checkpoint.h
 libreplicate_a_SOURCES += %D%/applied_offset.c %D%/received_writes.h %D%/pipelining.c
 libreplicate_a_SOURCES += %D%/moved_logs.c
+libreplicate_a_SOURCES += \
+	%D%/invariants.c %D%/majority_commit.c %D%/recovery_quorum.c %D%/recovery_quorum.h \
+	%D%/replica_survey.c %D%/replica_survey.h

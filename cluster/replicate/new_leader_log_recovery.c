@@ -1,5 +1,5 @@
-/* Tail recovery: decides which replicas a new leader queries and which of their records it accepts. pull.c
- * sends the requests.
+/* Decides which records a new leader accepts if it needs no recovery quorum. pull.c sends the requests, only to
+ * the election sets: if another replica has extra records, clients may already have observed their loss.
  *
  * After all nodes were stopped or killed, the first replica in the election sets is elected. It has all
  * committed records, but writes acknowledged at ack level leader may exist only on the previous leader. A
@@ -16,15 +16,6 @@
 bool tail_recovery_is_due(const struct rpart *part)
 {
     return !part->took_part && part->rec.count > 1 && part->rec.epoch > 1;
-}
-
-/* A member that leaves the ISR stays in another election set until a leader has opened and continued without
- * it. If a replica in no set has extra records, clients may already have observed their loss. */
-uint32_t tail_recovery_sources(const struct rpart *part)
-{
-    const struct part_record *rec = &part->rec;
-
-    return rec->insync | rec->eligible | rec->last_known;
 }
 
 /* A replica that missed an epoch with writes has no records that could continue this history. */

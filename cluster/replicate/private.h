@@ -17,6 +17,7 @@
 #include "cluster/replicate/codec.h"
 #include "cluster/replicate/replicate.h"
 #include "cluster/topology/cluster_link.h"
+#include "cluster/topology/commands.h"
 #include "cluster/wan/client.h"
 #include "partition/apply_received.h"
 #include "queue/queue.h"
@@ -49,6 +50,8 @@ struct part_record {
     uint32_t nodes[TOPO_REPLICAS_MAX]; /* all members */
     uint32_t insync, eligible, adding, last_known; /* bit i: nodes[i] */
     uint32_t min_insync;
+    unsigned lag_allowance; /* these two: cluster/topology/lag_allowance.h */
+    bool needs_tail;
     uint8_t factor;   /* its own replication factor; 0: the cluster's */
     bool mine;        /* this node is a member */
     bool lease_may_run; /* the former leader's, by what the topology says of it */
@@ -58,6 +61,17 @@ struct part_record {
 /* Member i's bit, or -1. */
 int record_member(const struct part_record *rec, uint32_t node);
 
+static inline uint32_t record_election_sets(const struct part_record *rec)
+{
+    return rec->insync | rec->eligible | rec->last_known;
+}
+
+/* At most `allowance` of the leader and these members may lack a committed record. */
+struct lag_bound {
+    uint32_t members;
+    unsigned allowance;
+};
+
 /* A follower of a partition led here. */
 struct follower {
     uint32_t node_id;
@@ -66,6 +80,7 @@ struct follower {
     struct rpeer *peer;
     bool subscribed; /* its session told of all its logs in this epoch */
     bool fresh;      /* ... tells of them in the request that is being read */
+    bool verified;   /* it has subscribed at least once in this epoch */
     uint64_t caught_us; /* R21, over all logs; 0: never */
     uint32_t behind;    /* logs in which it has not all */
     uint64_t lag_records; /* atomic */
@@ -120,6 +135,8 @@ struct rpart {
     uint64_t hold_until_us; /* rule 20: HW stands still until the former leader's lease has ended */
     struct insync *proposal; /* owned; NULL: none in flight */
     uint32_t pending;        /* members being added by it: they count already (D3) */
+    struct lag_bound pending_bound; /* of the record that it would make; no members: none */
+    uint64_t bound_look_us;  /* when a smaller bound last did not hold */
     uint32_t unsure;         /* 0, or the record's version that proposals without an answer go by: they may be applied yet, so pending stays */
     uint64_t proposal_not_before_us;
     uint32_t vouch_version;  /* of the record whose last_known members may be forgotten after ... */
@@ -167,6 +184,7 @@ struct rpos {
     unsigned slot;      /* of the partition's followers */
     bool known;         /* its position was told in this session, and does not diverge */
     bool wrong;         /* what it told last diverges: ask_end, ask_epoch; it is to be told where (R10) */
+    bool may_diverge;   /* its log has not been found to be a prefix of ours in this epoch */
     bool inflight;      /* something was sent and not answered by a position */
     bool behind;
     bool has_readers;
@@ -212,6 +230,11 @@ struct rlog {
     struct log *log;      /* counted; NULL: the topology does not name it yet */
     int64_t epoch_start;  /* leading: where this epoch began */
     uint32_t min_insync;  /* of its topic (rule 23); 0: none of its own */
+    struct list late_node; /* majority_commit.c: in r->late, while a majority has [.., late_end) but some ISR member lacks it */
+    int64_t late_end;
+    uint64_t late_since_us;
+    int64_t cache_end;    /* leading a main log: no batch from here on was written in cache mode */
+    bool was_cache;
     bool departed;        /* moved_logs.c is to release it */
     struct list unnamed;  /* in r->unnamed */
     struct rpos *pos;     /* owned: one a follower; NULL when not leading */
@@ -393,6 +416,8 @@ struct repl_shard {
         struct list held; /* of struct rpos */
     } seed;
     unsigned replication_factor;
+    uint32_t level;        /* the cluster's feature level */
+    struct list late;      /* of struct rlog */
     struct wan_client *source; /* owned; NULL until this cluster is a standby */
     struct list link_polling;  /* of struct link_log */
     char link_problem[LINK_PROBLEM_SIZE];
@@ -498,6 +523,7 @@ void rlog_flag(struct rlog *l); /* any thread: its shard looks at it again */
 void rlog_positions_reset(struct rlog *l); /* the followers changed, or leading began or ended */
 /* Frees `l` and returns its open log, or NULL, for another partition. */
 struct log *rlog_release(struct rlog *l);
+bool rlog_is_of_deleted_object(const struct rlog *l);
 void rlog_receive(struct rpart *part, const struct log_key *key);
 
 /* moved_logs.c */
@@ -595,10 +621,25 @@ bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing u
 /* synced_offset.c */
 void synced_offset_update(struct rlog *l);
 bool synced_offset_request(struct rlog *l, int64_t end); /* true: all electable replicas have fsynced it */
+int64_t synced_offset_required(const struct rlog *l); /* no commit of this or an earlier leader needs fsyncs beyond it */
+void synced_offset_request_fsync(struct rpos *pos, int64_t end);
+bool synced_offset_awaits_joiner(struct rpart *part, const struct rpos *pos, uint64_t now);
 bool synced_offset_reached_by(struct rpart *part, struct follower *f); /* in all logs; if not, it is asked to fsync */
 bool synced_offset_is_stalled_by(struct rpart *part, struct follower *f, uint64_t now);
 bool synced_offset_drain(struct rpart *part); /* before a handover; false: a commit may still wait for fsyncs */
 void synced_offset_follow(struct rlog *l);    /* following: starts or reports the requested fsync */
+
+/* majority_commit.c; leading */
+bool majority_is_enabled(const struct rpart *part);
+unsigned majority_wanted_allowance(const struct rpart *part, uint32_t insync);
+int64_t majority_isr_floor(struct rlog *l); /* every ISR member must have the records below it */
+int64_t majority_fsynced_offset(struct rlog *l, uint64_t now); /* may be committed and synced; 0: nothing new */
+bool majority_bound_holds(struct rpart *part, struct lag_bound bound); /* in all logs; if not, the members are asked to fsync */
+void majority_watch_late_members(struct rlog *l, uint64_t now); /* after the high watermark was updated */
+void majority_soon(struct repl_shard *r, uint64_t now);
+
+/* invariants.c */
+void rpart_check(const struct rpart *part);
 
 /* delete_old_replica.c */
 void discard_look(struct rpart *part, uint64_t now);
@@ -633,6 +674,8 @@ void sessions_soon(struct repl_shard *r, uint64_t now);
 void sessions_tick(struct repl_shard *r, uint64_t now);
 /* R10: what ends there with a batch of that epoch is a prefix of ours. */
 bool session_agrees(struct log *log, int64_t end, int32_t epoch);
+/* Fails the log if the batches from `from` on are corrupt. `its_epoch`: of the batch before them. */
+void session_verify(struct rlog *l, int64_t from, int32_t its_epoch);
 void session_tell_where(struct log *log, int64_t end, int32_t epoch, struct fetch_log *a);
 /* Until when the log lagged only because its follower was busy with other records; 0: it has another cause. */
 uint64_t session_busy_until(const struct rpos *pos);
@@ -653,6 +696,7 @@ bool pipeline_expire(struct session *s, uint64_t now); /* every SOON_MS */
 
 /* watermark.c */
 bool watermark_counts(struct rpart *part, const struct follower *f, const struct rpos *pos, uint64_t now);
+uint32_t watermark_min_insync(const struct rlog *l);
 void watermark_hasten_vouch(struct rpart *part);
 void watermark_update(struct rlog *l); /* and the synced offset */
 void watermark_update_all(struct rpart *part);
@@ -670,6 +714,8 @@ void insync_note_record(struct rpart *part); /* its record changed */
 /* handover.c */
 /* To the first in-sync member that is active, in order of preference; nothing happens where there is none, or it cannot begin now. */
 void handover_to_any(struct rpart *part);
+/* Proposes a record without a leader, for a leader that has not opened. */
+void handover_propose_resignation(struct rpart *part, const struct topo_partition_change *c);
 void handover_park(struct rpart *part);   /* as work */
 void handover_unpark(struct rpart *part); /* as work */
 void handover_copy(struct rpart *part);   /* as work */
@@ -720,7 +766,6 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
 
 /* new_leader_log_recovery.c */
 bool tail_recovery_is_due(const struct rpart *part);      /* should it be elected */
-uint32_t tail_recovery_sources(const struct rpart *part); /* the members to ask, as bits */
 size_t tail_recovery_keep_latest(const struct rpart *part, struct pull_item *items, size_t n); /* they stand node by node; returns how many stay */
 bool tail_recovery_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a);
 

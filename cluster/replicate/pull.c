@@ -1,31 +1,36 @@
-/* Before a partition opens that nobody could lead by what its sets said (rule 19): the elected one has the greatest main log, but of other logs another of the last known replicas may have more. It asks them for their ends, and
- * pulls what they are ahead in as a follower would, by divergence and appends. Only then does it open.
+/* Log recovery on a new leader: before it opens, it copies from other replicas the records that extend its logs.
  *
- *     asking    LOG_ENDS at each of them
- *     pulling   LOG_READ of one log after the other, until the ends are equal; a log that parts is cut first, as work
- *               a queue gets that replica's checkpoint where a follower would get its leader's
+ *     asking    LOG_ENDS at all of them (replica_survey.c)
+ *     pulling   LOG_READ of one log after the other, until the ends are equal; a log that diverges is truncated first, as work.
+ *               It gets that replica's snapshot or checkpoint where a follower would get its leader's
  *     trimming  a topic takes the latest start that any of them has
  *     done      the step that opens the partition runs
  *
- * Who does not answer for PATIENCE is left out, and asked only once for each further log: what only it had is lost, and that is said. But a compacted log
- * that missed a purge is copied from its beginning (log/topic_compaction.h), and what was given up for that is waited for until it is back.
+ * The election decides whom it waits for:
  *
- * Gleaning goes the same way with less at stake: it waits little for the absent, and new_leader_log_recovery.c says whom it asks and what it takes.
+ *     with a lag allowance     a recovery quorum, however long that takes (recovery_quorum.c). It asks again if a member of it fails
+ *     of a last-known replica  all other last-known replicas, for 10 s each (rule 19). What only an absent one had is lost, and the log says so
+ *     after a restart          the other replicas, briefly, for writes at ack level leader (new_leader_log_recovery.c)
+ *
+ * A compacted log that missed a purge is copied from its beginning (log/topic_compaction.h), and the partition stays closed until that is done.
  *
  * A standby's leader first fetches the moved logs of its recovery point in the same way, from any node (docs/internals/topic-moves.md). */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
+#include "cluster/replicate/recovery_quorum.h"
 #include "cluster/topology/partition.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
+#include "partition/cache_mode.h"
 
 #define CALL_TIMEOUT_MS 5000
 #define PATIENCE_US 10000000
-#define ABSENT_US 2000000 /* gleaning: from its beginning, for nodes that are not there */
+#define ABSENT_US 2000000 /* after a restart: from the beginning, for nodes that are not there */
 #define AGAIN_US 200000
-#define TAIL_RECOVERY_AGAIN_US 20000
+#define QUICK_AGAIN_US 20000
+#define RESIGN_AGAIN_US 1000000
 #define READ_BYTES (1u << 20)
 #define LONG_TRIES 40 /* one a tick */
 
@@ -37,13 +42,16 @@ struct pull {
     struct repl_shard *r;
     struct list node;   /* r->pulls */
     enum pull_pass pass;
-    uint32_t *nodes; /* owned */
-    unsigned count, asked;
+    struct replica_survey survey;
+    bool asked;        /* the survey is over */
+    bool needs_quorum; /* a recovery quorum */
+    bool hurries;      /* ... and no other replica is waited for */
+    bool resigns;
+    struct topo_partition_change resignation;
     struct pull_item *items; /* owned */
     size_t n, cap, at;
     bool recovers_tail, took, trims;
     uint32_t silent;    /* the node that was last left out, until it answers; 0 */
-    uint64_t begun_us;
     bool busy;          /* a call is under way */
     struct bus_call call;
     uint64_t since_us, not_before_us; /* of the node that is asked now */
@@ -54,11 +62,13 @@ struct pull {
 };
 
 static void go_on(struct pull *p);
+static void found(struct replica_survey *s, uint32_t node, const struct log_end_entry *e);
+static void answered(struct replica_survey *s);
 
 static void end(struct pull *p)
 {
     list_remove(&p->node);
-    mem_free(p->nodes);
+    replica_survey_fini(&p->survey);
     mem_free(p->items);
     mem_free(p);
 }
@@ -72,12 +82,18 @@ static bool is_last_known(const struct rpart *part)
     return me >= 0 && (rec->last_known >> me & 1) && (rec->last_known & ~(1u << me)) != 0;
 }
 
+/* A standby's source has the records. */
+static bool needs_quorum(const struct rpart *part)
+{
+    return part->rec.needs_tail && part->rec.link_role <= LINK_DEMOTED;
+}
+
 /* A promotion does not wait for absent nodes, because it has a time limit and can be repeated. */
 static enum pull_pass next_pass(const struct rpart *part, enum pull_pass from)
 {
     if ((from == PASS_MOVED_FROM_LIVE || (from == PASS_MOVED_FROM_ALL && part->rec.link_role == LINK_STANDBY)) && link_lacks_moved_logs(part))
         return from;
-    return from <= PASS_REPLICAS && (tail_recovery_is_due(part) || is_last_known(part)) ? PASS_REPLICAS : PASS_NONE;
+    return from <= PASS_REPLICAS && (needs_quorum(part) || tail_recovery_is_due(part) || is_last_known(part)) ? PASS_REPLICAS : PASS_NONE;
 }
 
 bool pull_is_due(const struct rpart *part)
@@ -87,20 +103,12 @@ bool pull_is_due(const struct rpart *part)
     return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && next_pass(part, PASS_MOVED_FROM_LIVE) != PASS_NONE;
 }
 
-static void add_node(struct pull *p, uint32_t node)
-{
-    if (node == p->r->node_id)
-        return;
-    p->nodes = mem_realloc(p->nodes, (p->count + 1) * sizeof(p->nodes[0]));
-    p->nodes[p->count++] = node;
-}
-
 static bool add_cluster_node(const struct topo_node *n, void *pull)
 {
     struct pull *p = pull;
 
     if (p->pass == PASS_MOVED_FROM_ALL || topo_node_alive(n))
-        add_node(p, n->id);
+        replica_survey_add(&p->survey, n->id);
     return true;
 }
 
@@ -120,17 +128,19 @@ static void begin_pass(struct rpart *part, enum pull_pass pass)
     p->part = part;
     p->r = r;
     p->pass = pass;
-    p->recovers_tail = pass == PASS_REPLICAS && !is_last_known(part);
+    p->survey = (struct replica_survey){.part = part, .is_patient = pass != PASS_REPLICAS || is_last_known(part), .found = found, .answered = answered};
+    p->needs_quorum = p->survey.asks_completeness = pass == PASS_REPLICAS && needs_quorum(part);
+    p->recovers_tail = !p->survey.is_patient && !p->needs_quorum;
+    p->hurries = p->needs_quorum && !p->survey.is_patient && !tail_recovery_is_due(part);
     if (pass != PASS_REPLICAS)
         topo_each_node(topology_view(r->o.topology), add_cluster_node, p);
     for (unsigned i = 0; pass == PASS_REPLICAS && i < part->rec.count; i++)
-        if ((p->recovers_tail ? tail_recovery_sources(part) : part->rec.last_known) >> i & 1)
-            add_node(p, part->rec.nodes[i]);
-    p->begun_us = p->since_us = replication_now_us();
+        if ((p->recovers_tail || p->needs_quorum ? record_election_sets(&part->rec) : part->rec.last_known) >> i & 1)
+            replica_survey_add(&p->survey, part->rec.nodes[i]);
     part->pull = p;
     list_push_back(&r->pulls, &p->node);
-    if (!p->recovers_tail)
-        diag_info("fetching missing records from the other replicas", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->count);
+    if (p->survey.is_patient)
+        diag_info("fetching missing records from the other replicas", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->survey.count);
     go_on(p);
 }
 
@@ -146,6 +156,7 @@ void pull_forget(struct rpart *part)
 
     if (p == NULL)
         return;
+    replica_survey_stop(&p->survey);
     part->pull = NULL;
     p->part = NULL;
     if (!p->busy)
@@ -162,6 +173,12 @@ static bool is_ahead(struct log *log, int32_t epoch, int64_t end_there)
     return epoch > mine || ((epoch == mine || epoch < 0) && end_there > log_end(log));
 }
 
+/* With a lag allowance, no replica differs from a committed record (rule 12f), so any longer log may continue this one. */
+static bool is_worth_reading(const struct pull *p, const struct pull_item *it, struct log *log)
+{
+    return is_ahead(log, it->epoch, it->end) || (p->needs_quorum && it->end > log_end(log));
+}
+
 /* A deletion is answered when the leader alone has synced it (R20). */
 static bool starts_later(const struct rlog *l, int64_t start_there)
 {
@@ -170,7 +187,7 @@ static bool starts_later(const struct rlog *l, int64_t start_there)
 
 static bool wants_log(const struct pull *p, const struct log_key *key)
 {
-    return p->pass == PASS_REPLICAS ? key->kind != LOG_MAIN || p->recovers_tail : link_lacks_moved_log(p->part, key);
+    return p->pass == PASS_REPLICAS ? key->kind != LOG_MAIN || p->recovers_tail || p->needs_quorum : link_lacks_moved_log(p->part, key);
 }
 
 static void add_item(struct pull *p, uint32_t node, const struct log_end_entry *e)
@@ -182,17 +199,80 @@ static void add_item(struct pull *p, uint32_t node, const struct log_end_entry *
     p->items[p->n++] = (struct pull_item){.node = node, .key = e->key, .start = e->start, .end = e->end, .epoch = e->epoch};
 }
 
+static void found(struct replica_survey *s, uint32_t node, const struct log_end_entry *e)
+{
+    struct pull *p = CONTAINER_OF(s, struct pull, survey);
+
+    if (wants_log(p, &e->key) && e->end > 0)
+        add_item(p, node, e);
+}
+
+static void answered(struct replica_survey *s)
+{
+    go_on(CONTAINER_OF(s, struct pull, survey));
+}
+
+static void ask_again(struct pull *p)
+{
+    DIAG_EVERY(DIAG_WARN, "too few replicas have provided their logs; the partition waits", "partition=%u epoch=%d needed=%u", p->part->index,
+               p->part->rec.epoch, p->part->rec.lag_allowance + 1);
+    replica_survey_restart(&p->survey);
+    p->n = p->at = 0;
+    p->asked = p->trims = p->hurries = false;
+    p->fresh = NULL;
+    p->silent = 0;
+    p->not_before_us = replication_now_us() + QUICK_AGAIN_US;
+    replication_arm_soon(p->r);
+}
+
+/* True: the answers are sufficient. */
+static bool ask_ends(struct pull *p)
+{
+    bool done = !p->resigns && replica_survey_poll(&p->survey);
+
+    if (p->needs_quorum && (p->resigns || !recovery_has_quorum(&p->survey))) {
+        p->resigns = p->resigns || recovery_is_hopeless(&p->survey, &p->resignation);
+        if (p->resigns) { /* until the record changes, which ends the pull */
+            handover_propose_resignation(p->part, &p->resignation);
+            p->not_before_us = replication_now_us() + RESIGN_AGAIN_US;
+        } else if (done) {
+            ask_again(p);
+        }
+        return false;
+    }
+    if (!done && !p->hurries)
+        return false;
+    replica_survey_stop(&p->survey);
+    if (p->recovers_tail)
+        p->n = tail_recovery_keep_latest(p->part, p->items, p->n);
+    p->since_us = replication_now_us();
+    return true;
+}
+
+/* What this node has was not copied completely, so it does not count toward the recovery quorum. */
+static void discount(struct pull *p, uint32_t node)
+{
+    if (p->needs_quorum && !p->trims)
+        replica_survey_find(&p->survey, node)->state = SURVEY_GIVEN_UP;
+}
+
+static void skip_failed(struct pull *p)
+{
+    discount(p, p->items[p->at++].node);
+}
+
 /* True: failed for good, the node is left out. */
 static bool try_later(struct pull *p, uint32_t node, int err)
 {
     uint64_t now = replication_now_us();
 
-    if (node == p->silent) {
+    if (node == p->silent || (p->needs_quorum && !p->survey.is_patient && err != ERR_AGAIN)) {
         p->since_us = now;
+        p->silent = node;
         return true;
     }
-    p->not_before_us = now + (p->recovers_tail ? TAIL_RECOVERY_AGAIN_US : AGAIN_US);
-    if (p->recovers_tail && err != ERR_AGAIN && err != ERR_TIMEOUT && now - p->begun_us >= ABSENT_US) {
+    p->not_before_us = now + (p->survey.is_patient ? AGAIN_US : QUICK_AGAIN_US);
+    if (p->recovers_tail && err != ERR_AGAIN && err != ERR_TIMEOUT && now - p->survey.begun_us >= ABSENT_US) {
         DIAG_EVERY(DIAG_INFO, "opening a partition without a response from a replica", "partition=%u node=%u error=%s", p->part->index, node, err_name(err));
         p->not_before_us = 0;
         return true;
@@ -206,44 +286,16 @@ static bool try_later(struct pull *p, uint32_t node, int err)
     return true;
 }
 
-static void got_ends(struct bus_call *c, int err, struct slice payload)
-{
-    struct pull *p = CONTAINER_OF(c, struct pull, call);
-    struct reader rd = reader_of(payload);
-
-    p->busy = false;
-    if (p->part == NULL || p->r->stopping) {
-        if (p->part == NULL)
-            end(p);
-        return;
-    }
-    CHECK(p->asked < p->count);
-    if (err == 0)
-        (void)reader_varint(&rd);
-    while (err == 0 && reader_left(&rd) > 0) {
-        struct log_end_entry e;
-
-        err = log_end_get(&rd, p->part->index, &e);
-        if (err == 0 && wants_log(p, &e.key) && e.end > 0)
-            add_item(p, p->nodes[p->asked], &e);
-    }
-    if (err == 0 || try_later(p, p->nodes[p->asked], err)) {
-        p->asked++;
-        p->since_us = replication_now_us();
-    }
-    if (p->recovers_tail && p->asked == p->count)
-        p->n = tail_recovery_keep_latest(p->part, p->items, p->n);
-    go_on(p);
-}
-
 /* ---- checkpoints --------------------------------------------------------------------------- */
 
-/* Only its checkpoint has the acknowledgements, letters and numbers of forwarded batches that a
+/* Only its snapshot or checkpoint has the keys, acknowledgements, letters and numbers of forwarded batches that a
  * replica has dropped (rule 7, checkpoints). Logs that part at its start may differ below it. */
 static enum pull_checkpoint checkpoint_for(struct rlog *l, const struct fetch_log *a)
 {
     if (a->status == FETCH_RANGE && a->start > log_end(l->log))
         return PULL_RESTART;
+    if (l->key.kind == LOG_MAIN)
+        return PULL_NO_CHECKPOINT;
     if (a->status == FETCH_DIVERGED && a->start > 0 && a->end <= a->start)
         return PULL_RESTART;
     if (a->status != FETCH_DATA && a->status != FETCH_LONG)
@@ -267,8 +319,11 @@ void pull_installed(struct rlog *l, int err)
     it = &p->items[p->at];
     if (err == 0 || err == ERR_BUSY)
         p->since_us = replication_now_us();
-    if (err == 0 || try_later(p, it->node, err))
+    if (err == 0 || try_later(p, it->node, err)) {
         it->tried = it->wanted;
+        if (err != 0 && p->needs_quorum)
+            skip_failed(p);
+    }
     go_on(p);
 }
 
@@ -289,7 +344,7 @@ bool pull_waits_for_room(struct rlog *l)
 {
     struct pull *p = l->part->pull;
 
-    if (p == NULL || p->recovers_tail || !synced_is_promised(l))
+    if (p == NULL || p->recovers_tail || (!p->needs_quorum && !synced_is_promised(l)))
         return false;
     DIAG_EVERY(DIAG_WARN, "no space for another replica's records; the partition waits", "log=\"%s\"", log_dir(l->log));
     p->long_told = 0;
@@ -304,17 +359,34 @@ static int append(struct rlog *l, struct slice batches)
     return l->key.kind == LOG_MAIN ? partition_append_replica(l->part->p, batches.data, batches.len, &end_now) : log_append_replica(l->log, batches.data, batches.len, &end_now);
 }
 
-static void take(struct pull *p, struct pull_item *it, struct rlog *l, const struct fetch_log *a, uint32_t purges)
+/* Drops what a leader with a recovery quorum must not copy, because it was not committed. False: nothing is left.
+ * A stub without its payload would flush the cache, and is committed only when the whole ISR has it. */
+static bool keep_useful(const struct pull *p, const struct pull_item *it, const struct rlog *l, struct fetch_log *a)
+{
+    if (a->status == FETCH_DIVERGED)
+        return it->epoch > log_last_epoch(l->log);
+    if (a->status == FETCH_RANGE)
+        return a->start > log_end(l->log);
+    if (l->key.kind == LOG_MAIN && !p->survey.is_patient && !partition_lacks_keys(l->part->p))
+        a->data.len = cache_bytes_before_stub(a->data);
+    return a->data.len != 0;
+}
+
+static void take(struct pull *p, struct pull_item *it, struct rlog *l, struct fetch_log *a, uint32_t purges)
 {
     struct batch_header h;
     int err;
 
-    if (p->recovers_tail && !tail_recovery_takes(it, l, a)) {
+    if (p->needs_quorum && a->epoch > p->part->rec.epoch) { /* deposed */
+        skip_failed(p);
+        return;
+    }
+    if ((p->recovers_tail && !tail_recovery_takes(it, l, a)) || (p->needs_quorum && !keep_useful(p, it, l, a))) {
         p->at++;
         return;
     }
     p->took = true;
-    if (l->key.kind == LOG_QUEUE && !p->recovers_tail)
+    if (l->key.kind != LOG_TOPIC && !p->recovers_tail)
         it->wanted = checkpoint_for(l, a);
     if (awaits_checkpoint(it))
         return;
@@ -344,7 +416,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
             return;
         if (err != 0) {
             diag_error("cannot fetch a log from a replica", "log=\"%s\" node=%u error=%s", log_dir(l->log), it->node, err_name(err));
-            p->at++;
+            skip_failed(p);
         }
         return;
     case FETCH_LONG:
@@ -353,7 +425,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         if (p->long_told > LONG_TRIES) {
             diag_error("cannot fetch a large batch from a replica", "log=\"%s\" node=%u offset=%lld", log_dir(l->log), it->node, (long long)p->long_at);
             p->long_told = 0;
-            p->at++;
+            skip_failed(p);
             return;
         }
         pieces_take(l, it->node, a);
@@ -374,7 +446,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         }
         diag_warn("cannot fetch from a replica's log: offset out of range", "log=\"%s\" node=%u end=%lld start_there=%lld end_there=%lld", log_dir(l->log), it->node,
                   (long long)log_end(l->log), (long long)a->start, (long long)a->end);
-        p->at++;
+        skip_failed(p);
         return;
     case FETCH_POSITION:
         p->at++;
@@ -406,7 +478,7 @@ static void got_read(struct bus_call *c, int err, struct slice payload)
             end(p);
         return;
     }
-    CHECK(p->asked == p->count && p->at < p->n);
+    CHECK(p->asked && p->at < p->n);
     it = &p->items[p->at];
     l = rlog_find(p->r, &it->key);
     if (err == 0)
@@ -415,8 +487,10 @@ static void got_read(struct bus_call *c, int err, struct slice payload)
         p->silent = 0;
     if (err != 0 || l == NULL || l->log == NULL) {
         p->fresh = NULL; /* after a restart it counts its purges from 0 */
-        if (l == NULL || l->log == NULL || try_later(p, it->node, err))
+        if (l == NULL || l->log == NULL || (p->needs_quorum && rlog_is_of_deleted_object(l)))
             p->at++;
+        else if (try_later(p, it->node, err))
+            skip_failed(p);
     } else if (p->trims) {
         p->since_us = replication_now_us();
         take_start(p, l, &a);
@@ -432,7 +506,7 @@ static void ask_read(struct pull *p, struct pull_item *it, struct rlog *l)
     struct fetch_position pos = {.key = it->key, .end = log_end(l->log), .epoch = log_last_epoch(l->log), .durable = 0};
     struct buf b = {0};
 
-    if (it->key.kind == LOG_TOPIC && log_start(l->log) == pos.end)
+    if ((it->key.kind == LOG_TOPIC || p->needs_quorum) && log_start(l->log) == pos.end)
         pos.epoch = -1; /* it may be that of a tail that was dropped, and there is nothing to cut (R10) */
     fetch_position_put(&b, &pos);
     buf_put_u8(&b, FETCH_PIECES);
@@ -491,25 +565,25 @@ static void go_on(struct pull *p)
         replication_arm_soon(p->r); /* which comes back */
         return;
     }
-    if (p->asked < p->count) {
-        struct buf b = {0};
-
-        buf_put_uvarint(&b, part->index);
-        buf_put_varint(&b, part->rec.epoch);
-        p->busy = true;
-        p->call = (struct bus_call){.worker = p->r->w, .done = got_ends};
-        bus_shard_call(p->r->o.bus, p->r->index, p->nodes[p->asked], BUS_LOG_ENDS, buf_slice(&b), p->recovers_tail ? ABSENT_US / 1000 : CALL_TIMEOUT_MS, &p->call);
-        buf_fini(&b);
+    p->asked = p->asked || ask_ends(p);
+    if (!p->asked)
         return;
-    }
     for (; !p->trims && p->at < p->n; p->at++) {
         struct pull_item *it = &p->items[p->at];
         struct rlog *l = rlog_get(part, &it->key);
+        int err;
 
         if (l->busy || pieces_come(l))
             return; /* work comes back */
-        if (rlog_open(l) != 0 || !wants_log(p, &it->key) || !is_ahead(l->log, it->epoch, it->end))
+        err = rlog_open(l);
+        if (err != 0 && err != ERR_NOT_FOUND)
+            discount(p, it->node);
+        if (err != 0 || !wants_log(p, &it->key) || !is_worth_reading(p, it, l->log))
             continue;
+        if (p->needs_quorum && it->node == p->silent && it->gave_up == 0) {
+            discount(p, it->node);
+            continue;
+        }
         if (awaits_checkpoint(it)) {
             pieces_cancel(l);
             install_pull(l, it->node, it->wanted == PULL_RESTART);
@@ -520,9 +594,13 @@ static void go_on(struct pull *p)
     }
     if (pass == PASS_REPLICAS && must_go_round_again(p))
         return;
+    if (p->needs_quorum && !recovery_has_quorum(&p->survey)) {
+        ask_again(p);
+        return;
+    }
     if (!p->recovers_tail && ask_start(p))
         return;
-    if (!p->recovers_tail || p->took)
+    if (p->survey.is_patient || p->took)
         diag_info("finished fetching missing records from the other replicas", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
     CHECK(part->pull == p && !rpart_leads(part));
     part->pull = NULL;
@@ -577,6 +655,8 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
         l = rlog_find(r, &pos.key);
     if (err == 0 && (l == NULL || l->log == NULL || l->part->working == WORK_STEP || record_member(&l->part->rec, from->node_id) < 0))
         err = ERR_NOT_FOUND;
+    if (err == 0 && l->part->rec.needs_tail && log_failed(l->log) == 0 && pos.end >= log_start(l->log) && pos.end < log_end(l->log))
+        session_verify(l, pos.end, -1); /* the leader would wait forever for a replica that is corrupt without knowing */
     if (err == 0) {
         log_defer_purges(l->log);
         purges = log_purges(l->log);

@@ -48,6 +48,8 @@ void record_read(struct repl_shard *r, const struct topology *v, uint32_t index,
     ret->adding = bits_of(ret, topo_adding(p));
     ret->last_known = bits_of(ret, topo_last_known(p));
     ret->min_insync = topo_partition_min_insync(v, p);
+    ret->lag_allowance = p->lag_allowance;
+    ret->needs_tail = p->needs_tail;
     ret->factor = topo_partition_factor(v, p);
     ret->link_role = (enum link_role)v->link_role;
     ret->mine = record_member(ret, r->node_id) >= 0;

@@ -98,6 +98,7 @@ static void plan_all(struct repl_shard *r)
         if (part->main == NULL)
             rlog_adopt_main(part);
         step_plan(part);
+        rpart_check(part);
     }
     moved_logs_mark(r, topology_view(r->o.topology)); /* also in a shard without partitions */
     moved_logs_transfer(r);
@@ -137,6 +138,7 @@ static void fire_soon(struct worker *w, struct io_timer *t)
     if (r->awaits_partition)
         plan_all(r);
     seeds_soon(r);
+    majority_soon(r, now);
     sessions_soon(r, now);
     fetchers_soon(r, now);
     link_fetch_soon(r, now);
@@ -185,6 +187,7 @@ static void fire_tick(struct worker *w, struct io_timer *t)
             part->step_wanted = true;
             work_kick(part);
         }
+        rpart_check(part);
     }
     sessions_tick(r, now);
     fetchers_tick(r, now);
@@ -237,6 +240,7 @@ struct repl_shard *shard_new(struct replication *all, unsigned index)
     list_init(&r->installs);
     list_init(&r->pieces);
     list_init(&r->pulls);
+    list_init(&r->late);
     list_init(&r->link_polling);
     list_init(&r->repairs);
     list_init(&r->handovers);

@@ -176,7 +176,7 @@ static void note_main(struct rlog *l, struct follower *f)
 /* The follower did not take what it was sent, and asks for it again. Perhaps it has no room; perhaps what lies here is damaged, which nobody saw yet: a log that was closed cleanly is not scanned, and what is shipped is
  * not looked at. Reading it checks it, and fails the log;
  * what no CRC covers is looked at here, as recovery does (rule 4). */
-static void doubt(struct rlog *l, int64_t from, int32_t its_epoch)
+void session_verify(struct rlog *l, int64_t from, int32_t its_epoch)
 {
     struct log_cursor c;
     struct batch_header h;
@@ -264,7 +264,7 @@ static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const
     int64_t leo = log_end(l->log);
 
     if (pos->sent_data && pos->known && p->end == pos->end)
-        doubt(l, p->end, p->epoch);
+        session_verify(l, p->end, p->epoch);
     if (p->end > pos->end)
         pos->refused_us = 0;
     else if (pos->inflight && pos->refused_us == 0)
@@ -276,6 +276,8 @@ static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const
     pos->ask_end = p->end;
     pos->ask_epoch = p->epoch;
     pos->wrong = !session_agrees(l->log, p->end, p->epoch) || may_differ_below_start(l, f, p);
+    if (p->end > 0) /* a replica that has failed reports itself as empty */
+        pos->may_diverge = pos->wrong && p->end >= log_start(l->log);
     if (pos->wrong) {
         pos->known = false;
     } else {
@@ -335,7 +337,8 @@ static void reset_positions(struct rpart *part, struct follower *f, unsigned slo
         list_remove(&pos->ready);
         if (pos->behind)
             ASTOREX(&f->behind, f->behind - 1);
-        *pos = (struct rpos){.log = l, .slot = slot, .hw_sent = -1, .start_sent = -1, .caught_us = f->caught_us, .cold = pos->cold, .fresh = pos->fresh};
+        *pos = (struct rpos){.log = l, .slot = slot, .hw_sent = -1, .start_sent = -1, .caught_us = f->caught_us, .cold = pos->cold, .fresh = pos->fresh,
+                             .may_diverge = pos->may_diverge};
     }
     CHECK(f->behind == 0);
     f->sync_look_us = 0;
@@ -382,11 +385,13 @@ static void take_subscription(struct session *s, uint32_t index, unsigned flags,
 static void end_subscription(struct rpart *part, struct follower *f, unsigned slot)
 {
     f->fresh = false;
-    f->subscribed = true;
+    f->subscribed = f->verified = true;
     LIST_FOREACH(node, &part->logs)
     {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
 
+        if (!l->pos[slot].wrong && (l->log == NULL || log_end(l->log) == 0))
+            l->pos[slot].may_diverge = false;
         if (l->log == NULL)
             continue;
         watermark_update(l);
@@ -542,7 +547,8 @@ static bool catches_up(const struct rpos *pos)
 {
     const struct rpart *part = pos->log->part;
 
-    return pos->log->key.kind == LOG_TOPIC && !(part->rec.insync >> part->followers[pos->slot].member & 1);
+    return pos->log->key.kind == LOG_TOPIC &&
+           (!(part->rec.insync >> part->followers[pos->slot].member & 1) || (part->rec.lag_allowance != 0 && rpos_next(pos) < log_hw(pos->log->log)));
 }
 
 /* Before the log is read for it. False: it has not named this compacted log, and is to tell first whether it is empty or just not open. */

@@ -205,10 +205,10 @@ static void opened(struct bg_job *job)
     end_open(o);
 }
 
-/* A follower gives a queue's checkpoint to its elected leader, which pulls before it opens. */
+/* A follower gives a snapshot or checkpoint to its elected leader, which pulls before it opens. */
 static bool serves(const struct rlog *l, uint32_t node)
 {
-    return rpart_leads(l->part) || (l->key.kind == LOG_QUEUE && l->part->rec.leader == node && !l->busy);
+    return rpart_leads(l->part) || (l->part->rec.leader == node && !l->busy);
 }
 
 static bool may_copy(const struct rlog *l, uint32_t node)

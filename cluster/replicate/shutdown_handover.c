@@ -1,6 +1,7 @@
 /* Graceful shutdown: gets every acknowledged write onto other nodes before this node stops.
  *
  *     handover   hands over every partition that it leads (handover.c); stalled handovers restart
+ *     following  subscribes to the new leaders, which commit nothing without a member that they have not heard
  *     shipping   stops serving; followers of the partitions that it still leads fetch the rest
  *
  * The stopping thread waits here and polls the partitions by mail to the data workers. */
@@ -8,6 +9,7 @@
 #include "cluster/replicate/private.h"
 
 #define LEAVE_US 10000000 /* how long a stopping node retries handovers */
+#define FOLLOW_US 200000  /* how long it then waits for the new leaders */
 #define SHIP_US 1000000   /* how long it then waits for the remaining followers */
 
 bool leave_is_under_way(const struct repl_shard *r)
@@ -83,6 +85,20 @@ static void deliver_final_check(struct worker *w, struct mail *m)
     ASTORE(&r->left, true);
 }
 
+static void deliver_follow_check(struct worker *w, struct mail *m)
+{
+    struct repl_shard *r = CONTAINER_OF(m, struct repl_shard, leave_mail);
+    bool follows = true;
+
+    (void)w;
+    RPART_FOREACH (part, r) {
+        if (r->started && !r->stopping && rpart_in_sync(part, r->node_id) && part->rec.leader != r->node_id)
+            follows &= leader_has_answered(part);
+    }
+    ASTORE(&r->shipped, follows);
+    ASTORE(&r->left, true);
+}
+
 static void run_on_shards(struct replication *all, void (*deliver)(struct worker *w, struct mail *m))
 {
     for (unsigned i = 0; i < all->shard_count; i++) {
@@ -106,20 +122,26 @@ static bool all_shipped(const struct replication *all)
     return true;
 }
 
+static void poll_shards(struct replication *all, void (*check)(struct worker *w, struct mail *m), uint64_t for_us)
+{
+    uint64_t until = replication_now_us() + for_us;
+
+    do
+        run_on_shards(all, check);
+    while (!all_shipped(all) && replication_now_us() < until);
+}
+
 /* Partitions that are still led here (or again, because their leader is stopping too) will fail over, so send
  * their followers all acknowledged writes. */
 static void ship_the_rest(struct replication *all)
 {
-    uint64_t until = replication_now_us() + SHIP_US;
-
     for (uint32_t i = 0; i < ALOAD(&all->count); i++) {
         if (!ALOAD(&all->parts[i]->replicated))
             continue;
         end_serving(all);
         stream_table_admit(all->o.streams, i, false); /* waits for appends under way */
     }
-    while (!all_shipped(all) && replication_now_us() < until)
-        run_on_shards(all, deliver_final_check);
+    poll_shards(all, deliver_final_check, SHIP_US);
 }
 
 void replication_leave(struct replication *all, uint32_t timeout_ms)
@@ -131,5 +153,6 @@ void replication_leave(struct replication *all, uint32_t timeout_ms)
     while (ALOAD(&all->handing_over) != 0 &&
            replication_now_us() < MAX_OF(until, ALOAD(&all->carried_us) + timeout_us))
         thread_sleep_ms(1);
+    poll_shards(all, deliver_follow_check, FOLLOW_US);
     ship_the_rest(all);
 }

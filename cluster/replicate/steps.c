@@ -108,7 +108,6 @@ static void followers_clear(struct rpart *part)
     part->follower_count = 0;
     mutex_unlock(&part->wait_mutex);
     mem_free(old);
-    part->pending = 0;
 }
 
 static bool same_members(const struct part_record *a, const struct part_record *b)
@@ -261,6 +260,7 @@ static void set_epoch(struct rpart *part, struct rlog *l)
 {
     log_set_epoch(l->log, part->target.epoch);
     l->epoch_start = log_end(l->log);
+    l->cache_end = 0;
 }
 
 static int open_leader(struct rpart *part)

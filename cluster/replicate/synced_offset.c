@@ -1,10 +1,10 @@
 /* Ack level synced (rule 12e). The leader maintains one invariant for each log:
  *
- *     every replica in an election set (in sync, eligible or last known) has fsynced up to the synced offset
+ *     all replicas in the election sets, except as many as the lag allowance, have fsynced up to the synced offset
  *
- * If clients write to the log at this level, the offset advances only while the ISR is a majority of the
- * replicas. Any surviving majority therefore contains a member of an election set, and that member alone has
- * all synced writes (rule 19). Moves between other logs (rule 15) need only the invariant.
+ * This file advances the offset when all of them have; majority_commit.c advances it sooner. If clients write to
+ * the log at this level, it advances only while the ISR is a majority of the replicas. Any surviving majority
+ * therefore contains a recovery quorum, which has all synced writes (rule 19). Moves between other logs (rule 15) need only the invariant.
  *
  *   1. A commit requests an offset, and starts the leader's fsync.
  *   2. The next fetch response tells each follower the offset, usually together with the records.
@@ -41,7 +41,7 @@ static int64_t durable_of(const struct rpos *pos)
     return pos->known ? pos->durable : 0;
 }
 
-static void request_fsync(struct rpos *pos, int64_t end)
+void synced_offset_request_fsync(struct rpos *pos, int64_t end)
 {
     if (end <= pos->fsync_to || end <= durable_of(pos))
         return;
@@ -57,12 +57,18 @@ static bool is_overdue(const struct rpart *part, const struct follower *f, uint6
 }
 
 /* A follower that is about to join counts too, or it could never catch up under load. */
-static bool is_awaited(struct rpart *part, const struct rpos *pos, uint64_t now)
+bool synced_offset_awaits_joiner(struct rpart *part, const struct rpos *pos, uint64_t now)
 {
     const struct follower *f = &part->followers[pos->slot];
+
+    return !is_overdue(part, f, now) && watermark_counts(part, f, pos, now);
+}
+
+static bool is_awaited(struct rpart *part, const struct rpos *pos, uint64_t now)
+{
     uint32_t electable = part->rec.insync | part->pending | part->rec.eligible | part->rec.last_known;
 
-    return (electable >> f->member & 1) || (!is_overdue(part, f, now) && watermark_counts(part, f, pos, now));
+    return (electable >> part->followers[pos->slot].member & 1) || synced_offset_awaits_joiner(part, pos, now);
 }
 
 /* Returns the offset that all awaited followers have fsynced. */
@@ -77,7 +83,7 @@ static int64_t request_from_followers(struct rlog *l, int64_t wanted)
 
         if (!is_awaited(part, pos, now))
             continue;
-        request_fsync(pos, wanted);
+        synced_offset_request_fsync(pos, wanted);
         durable = MIN_OF(durable, durable_of(pos));
         if (durable_of(pos) < wanted && part->followers[i].fsync_awaited_us == 0)
             part->followers[i].fsync_awaited_us = now;
@@ -99,7 +105,7 @@ void synced_offset_update(struct rlog *l)
     synced = MIN_OF(synced, on_followers);
     if (!has_majority(part) && needs_majority(l))
         return;
-    if (synced < wanted && (part->rec.last_known & ~part->rec.insync) != 0)
+    if (synced < wanted && (unsigned)__builtin_popcount(part->rec.last_known & ~part->rec.insync) > part->rec.lag_allowance)
         watermark_hasten_vouch(part);
     log_set_synced(l->log, synced);
 }
@@ -115,6 +121,14 @@ bool synced_offset_request(struct rlog *l, int64_t end)
     return on_followers && log_durable(l->log) >= end && partition_quorum_ok(l->part->p);
 }
 
+/* The synced offsets of earlier leaders are unknown, but not above the start of this epoch. */
+int64_t synced_offset_required(const struct rlog *l)
+{
+    int64_t required = MAX_OF(log_synced(l->log), l->epoch_start);
+
+    return l->link != NULL ? MAX_OF(required, l->link->required_end) : required;
+}
+
 bool synced_offset_reached_by(struct rpart *part, struct follower *f)
 {
     bool reached = true;
@@ -127,11 +141,8 @@ bool synced_offset_reached_by(struct rpart *part, struct follower *f)
         if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
             continue;
         pos = &l->pos[f - part->followers];
-        /* The synced offsets of earlier leaders are unknown, but not above the start of this epoch. */
-        needed = MAX_OF(log_synced(l->log), l->epoch_start);
-        if (l->link != NULL)
-            needed = MAX_OF(needed, l->link->required_end);
-        request_fsync(pos, needed);
+        needed = synced_offset_required(l);
+        synced_offset_request_fsync(pos, needed);
         reached &= durable_of(pos) >= needed;
     }
     return reached;

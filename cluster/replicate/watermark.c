@@ -6,7 +6,7 @@
  *     d   with a replication factor of 1, all of them have synced it (fsync_before_isr_join.c)
  *     f   where answers wait for a sync, no last known replica may have other records there (fsync_before_isr_join.c)
  *
- * and while a former leader may believe in its lease, nothing is committed (rule 20). It never goes back here. */
+ * Instead of a, c and d, it is enough that a majority has fsynced the offset (g, majority_commit.c). While a former leader may believe in its lease, nothing is committed (rule 20). It never goes back here. */
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 
@@ -27,8 +27,9 @@ bool watermark_counts(struct rpart *part, const struct follower *f, const struct
     return true;
 }
 
-static uint32_t needed(const struct rpart *part, const struct rlog *l)
+uint32_t watermark_min_insync(const struct rlog *l)
 {
+    const struct rpart *part = l->part;
     uint32_t replicas = part->rec.count - count_bits(part->rec.adding);
 
     return MIN_OF(MAX_OF(part->rec.min_insync, l->min_insync), MAX_OF(replicas, 1u));
@@ -44,10 +45,9 @@ void watermark_hasten_vouch(struct rpart *part)
     replication_arm_soon(part->r);
 }
 
-static void advance(struct rlog *l)
+static void advance(struct rlog *l, int64_t on_majority, uint64_t now)
 {
     struct rpart *part = l->part;
-    uint64_t now = replication_now_us();
     int64_t end, hw;
 
     if (part->link_role == LINK_STANDBY)
@@ -57,7 +57,7 @@ static void advance(struct rlog *l)
         return;
     if (part->link_role != LINK_SOURCE)
         hw = end = MIN_OF(end, link_commit_limit(l));
-    if (count_bits(part->rec.insync) < needed(part, l) || part->rec.eligible != 0)
+    if (count_bits(part->rec.insync) < watermark_min_insync(l) || part->rec.eligible != 0)
         return;
     if (part->rec.last_known != 0 && synced_fears_a_tail(l)) {
         watermark_hasten_vouch(part);
@@ -86,8 +86,10 @@ static void advance(struct rlog *l)
         if (log_durable(l->log) < end)
             log_request_sync(l->log);
     }
+    hw = MAX_OF(hw, on_majority);
     if (hw <= log_hw(l->log))
         return;
+    CHECK(hw <= log_end(l->log) && (on_majority == 0 || part->link_role == LINK_SOURCE));
     log_set_hw(l->log, hw);
     if (part->link_role != LINK_SOURCE && !l->busy)
         follower_committed(l, true);
@@ -97,9 +99,17 @@ static void advance(struct rlog *l)
 
 void watermark_update(struct rlog *l)
 {
+    uint64_t now;
+    int64_t on_majority;
+
     if (l->log == NULL || l->pos == NULL || l->departed || !rpart_leads(l->part) || l->part->working == WORK_STEP || !log_replicated(l->log))
         return;
-    advance(l);
+    now = replication_now_us();
+    on_majority = majority_fsynced_offset(l, now);
+    advance(l, on_majority, now);
+    if (on_majority > log_synced(l->log))
+        log_set_synced(l->log, on_majority);
+    majority_watch_late_members(l, now);
     synced_offset_update(l);
     if (rpart_leads_standby(l->part))
         follower_replay_backlog(l);

@@ -216,6 +216,7 @@ static void done(struct bg_job *job)
     if (was == WORK_STEP && r->opened_waiting)
         rlogs_adopt(r);
     work_kick(part);
+    rpart_check(part);
 }
 
 static void submit(struct rpart *part, enum work_kind kind)

@@ -33,6 +33,11 @@ bool partitions_in_cache_mode(const struct partitions *ps)
     return is_wanted(ps);
 }
 
+bool partition_in_cache_mode(const struct partition *p)
+{
+    return ALOADX(&p->cache.on) || is_wanted(p->ps);
+}
+
 bool partition_keys_are_current(const struct partition *p)
 {
     return !ALOADX(&p->cache.lost) && partition_applied(p) >= ALOADX(&p->cache.resync_end);

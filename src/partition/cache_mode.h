@@ -26,6 +26,7 @@
 void partitions_set_cache_mode(struct partitions *ps, bool on);
 /* Whether any partition of this node is in cache mode or about to be. */
 bool partitions_in_cache_mode(const struct partitions *ps);
+bool partition_in_cache_mode(const struct partition *p); /* the same for one */
 uint64_t partitions_backlog_bytes(const struct partitions *ps);
 
 /* Whether the keys in memory match the log up to partition_applied. */
@@ -37,6 +38,8 @@ bool partition_lacks_keys(const struct partition *p);
 
 /* Inserts the payloads into batches that were read for a follower. Drops the batches beyond `max` bytes. */
 void partition_insert_payloads(struct partition *p, struct buf *batches, size_t max);
+/* The length of the batches before the first stub. The last batch may be only a header. */
+size_t cache_bytes_before_stub(struct slice batches);
 /* Frees the payloads below `offset`, which no replica needs from this node any more. */
 void partition_release_payloads(struct partition *p, int64_t offset);
 

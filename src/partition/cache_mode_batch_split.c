@@ -169,6 +169,19 @@ void partition_insert_payloads(struct partition *p, struct buf *batches, size_t 
     *batches = out;
 }
 
+size_t cache_bytes_before_stub(struct slice batches)
+{
+    struct batch_header h;
+
+    for (size_t at = 0; at < batches.len; at += h.length) {
+        if (batch_header_read(batches.data + at, batches.len - at, &h) != 0)
+            break;
+        if (h.base_sequence == CACHE_STUB)
+            return at;
+    }
+    return batches.len;
+}
+
 static bool has_split_batch(struct slice batches)
 {
     struct batch_header h;

@@ -115,12 +115,12 @@ struct bus_request {
     struct mail mail;
     struct list node; /* of all that are under way, under lock */
     struct bus *from, *to;
-    struct bus_call *call; /* NULL: one way */
+    struct bus_call *call; /* NULL: one way, or cancelled */
     struct worker *worker; /* the caller's */
     enum bus_type type;
     struct buf payload;
     int err;
-    bool replied, handed, interim;
+    bool replied, handed, interim, one_way;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -214,7 +214,7 @@ static void deliver_request(struct worker *w, struct mail *m)
     CHECK(h->fn != NULL);
     if (q->type == BUS_SNAPSHOT_READ) /* at once: a busy machine lengthens every sleep */
         usleep(1000 * __atomic_load_n(&q->to->sim->slow_ms, __ATOMIC_SEQ_CST));
-    if (q->call == NULL) {
+    if (q->one_way) {
         h->fn(h->arg, &peer, NULL, buf_slice(&payload));
         pthread_mutex_lock(&lock);
         list_remove(&q->node);
@@ -394,6 +394,7 @@ bool bus_send(struct bus *b, uint32_t node_id, enum bus_type type, struct slice 
         return false;
     }
     q = mem_zalloc(sizeof(*q));
+    q->one_way = true;
     q->from = b;
     q->to = to;
     q->type = type;

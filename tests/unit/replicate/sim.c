@@ -29,6 +29,7 @@ void sim_init(struct sim *s, uint32_t nodes, uint32_t partitions)
     CHECK(mkdtemp(s->dir) != NULL);
     s->nodes = nodes;
     s->partitions = partitions;
+    s->level = EFFECT_LEVEL_MAX;
     s->lag_max_ms = 500;
     s->sync_ms = 20;
     s->segment_bytes = 1 << 20;
@@ -73,7 +74,7 @@ int sim_apply(struct sim *s, struct buf *command)
 
 void sim_enter(struct sim *s, uint32_t id)
 {
-    struct topo_node n = {.id = id, .level = EFFECT_LEVEL_MAX, .unclean = s->lost_power};
+    struct topo_node n = {.id = id, .level = s->level, .unclean = s->lost_power};
     struct buf b = {0};
     char name[16];
 
@@ -216,7 +217,7 @@ void sim_begin(struct sim *s, uint32_t factor)
     struct topo_replica_set *sets = mem_calloc(s->partitions, sizeof(sets[0]));
     struct buf b = {0};
 
-    topo_cmd_form(&b, (const uint8_t *)"the test cluster", s->partitions, EFFECT_LEVEL_MAX, (const uint8_t *)"salt");
+    topo_cmd_form(&b, (const uint8_t *)"the test cluster", s->partitions, s->level, (const uint8_t *)"salt");
     CHECK(sim_apply(s, &b) == 0);
     for (uint32_t i = 1; i <= s->nodes; i++)
         sim_start(s, i);

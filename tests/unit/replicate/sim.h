@@ -2,6 +2,7 @@
 #ifndef GM_TESTS_UNIT_REPLICATE_SIM_H
 #define GM_TESTS_UNIT_REPLICATE_SIM_H
 
+#include "base/features.h"
 #include "cluster/replicate/replicate.h"
 #include "cluster/topology/state.h"
 
@@ -26,6 +27,7 @@ struct sim_node {
 struct sim {
     char dir[64];
     uint32_t nodes, partitions;
+    uint32_t level; /* of the cluster; below MAJORITY_COMMIT_LEVEL, every commit waits for the whole ISR */
     uint32_t lag_max_ms;
     enum log_fsync fsync;
     uint32_t sync_ms;

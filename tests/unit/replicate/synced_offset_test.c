@@ -6,10 +6,12 @@
 
 static struct sim s;
 static pthread_mutex_t disk = PTHREAD_MUTEX_INITIALIZER;
+static uint32_t level = MAJORITY_COMMIT_LEVEL;
 
 static void begin(uint32_t nodes, uint32_t lag_max_ms)
 {
     sim_init(&s, nodes, 1);
+    s.level = level;
     s.sync_ms = 3600000;
     s.lag_max_ms = lag_max_ms;
     sim_begin(&s, nodes);
@@ -71,7 +73,7 @@ Test(ack_synced, replicas_fsync_only_on_request)
     cr_assert_lt(log_durable(main_log(2)), end);
     await_synced(1, end);
     for (uint32_t node = 1; node <= 3; node++)
-        cr_assert_geq(log_durable(main_log(node)), end);
+        cr_assert(SIM_WAIT(log_durable(main_log(node)) >= end));
     sim_end(&s);
 }
 
@@ -109,6 +111,7 @@ Test(ack_synced, a_last_known_replica_is_awaited_until_the_topology_drops_it)
 {
     int64_t end;
 
+    level = MAJORITY_COMMIT_LEVEL - 1; /* no lag allowance */
     begin(3, 60000);
     commit_one();
     __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST);
@@ -125,6 +128,7 @@ Test(ack_synced, a_follower_fsyncs_before_it_joins)
 {
     int64_t end;
 
+    level = MAJORITY_COMMIT_LEVEL - 1; /* no lag allowance */
     begin(3, 60000);
     sim_stop(&s, 3);
     sim_fence(&s, 3, false);
@@ -141,7 +145,7 @@ Test(ack_synced, a_follower_whose_disk_hangs_leaves_the_isr)
     begin(3, 2000);
     hang_disk(3);
     await_synced(1, commit_one());
-    cr_assert_not(sim_is_insync(&s, 0, 3));
+    cr_assert(SIM_WAIT(!sim_is_insync(&s, 0, 3)));
     pthread_mutex_unlock(&disk);
     cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 3)));
     sim_end(&s);

@@ -288,7 +288,9 @@ static int64_t commit_beside_a_hanging_disk(void (*before_commit)(void))
 {
     int64_t end;
 
-    begin();
+    init();
+    s.level = MAJORITY_COMMIT_LEVEL - 1; /* nodes 1 and 2 do not suffice */
+    sim_begin(&s, 3);
     commit_one();
     sim_fence(&s, 3, false);
     cr_assert(SIM_WAIT(record().last_known == 0));
