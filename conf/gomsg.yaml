@@ -207,6 +207,9 @@ amqp:
   # Whether a dead-lettered message is dropped or waits when its target is full, for durable queues
   # that set no dead-letter strategy; auto: wait. Reloadable
   dead_letter_overflow: auto
+  # Confirm a transient message in a durable classic queue before it is committed, as RabbitMQ does;
+  # a node failure can then lose it. Reloadable, the same on all nodes
+  early_transient_confirm: false
   # Ack level of a cluster's quorum queues, unless a policy sets ack-level; auto: synced.
   # Reloadable, the same on all nodes
   quorum_queue_ack: auto
@@ -276,9 +279,10 @@ tls:
 
 # Redis data.
 kv:
-  # Ack level that a Redis write must reach before the reply is sent: none, leader, quorum, synced.
-  # Reloadable, the same on all nodes
-  ack: leader
+  # Ack level that a Redis write must reach before the reply is sent: none, leader, quorum, synced;
+  # auto: synced, but leader in cache mode and with log.fsync never. Reloadable, the same on all
+  # nodes
+  ack: auto
   # Answer pops (BRPOP, LPOP, ZPOPMIN and similar) without waiting for kv.ack, so that a failover
   # repeats a job instead of losing it; recommended for Celery and Sidekiq. Reloadable, the same on
   # all nodes
@@ -317,9 +321,13 @@ kv:
 
 # The storage log of all three protocols: fsync, retention and compaction.
 log:
+  # Ack level of acks=all, offset commits, Kafka transactions, and confirms of classic queues and
+  # streams, unless a topic or queue sets its own; auto: synced, but quorum with log.fsync never.
+  # Reloadable, the same on all nodes
+  ack_level: auto
   # When to fsync logs: interval, always (before every reply, on a majority of replicas), never
-  # (twice a minute, and when ack level synced or a lone in-sync replica requires it). Reloadable,
-  # the same on all nodes
+  # (twice a minute, and when ack level synced or a lone in-sync replica requires it; it also lowers
+  # kv.ack and log.ack_level if they are auto). Reloadable, the same on all nodes
   fsync: interval
   # Time between fsyncs when log.fsync is interval. Reloadable
   fsync_interval: 1s

@@ -163,6 +163,11 @@ static inline bool topo_topic_acks_synced(const struct topo_topic *t)
 {
     return topo_topic_flush_messages(t) == 1;
 }
+/* Whether the topic asks for less than the default of acks=all. */
+static inline bool topo_topic_acks_quorum(const struct topo_topic *t)
+{
+    return !topo_topic_is_plain(t) && slice_eq(topo_topic_config(t, "ack.level"), SLICE_LIT("quorum"));
+}
 static inline int64_t topo_topic_flush_ms(const struct topo_topic *t)
 {
     return topo_topic_is_plain(t) ? INT64_MAX : topo_topic_number(t, "flush.ms", INT64_MAX);
@@ -325,6 +330,25 @@ uint32_t topo_slot_owner(const struct topology *v, uint32_t slot); /* while keys
 /* min_insync that counts for this partition: rule 12b. */
 uint32_t topo_partition_min_insync(const struct topology *v, const struct topo_partition *p);
 struct slice topo_config(const struct topology *v, const char *name); /* cluster-wide setting, SLICE_NONE when unset */
+static inline bool topo_config_is(const struct topology *v, const char *name, const char *value)
+{
+    return slice_eq(topo_config(v, name), slice_str(value));
+}
+/* Whether an ack level option selects synced. An unset option is auto. */
+static inline bool topo_option_acks_synced(const struct topology *v, const char *name, bool if_auto)
+{
+    if (topo_config(v, name).len == 0 || topo_config_is(v, name, "auto"))
+        return if_auto && !topo_config_is(v, "log.fsync", "never");
+    return topo_config_is(v, name, "synced");
+}
+static inline bool topo_kv_acks_synced(const struct topology *v)
+{
+    return topo_option_acks_synced(v, "kv.ack", !topo_config_is(v, "kv.persistence", "none"));
+}
+static inline bool topo_logs_ack_synced(const struct topology *v)
+{
+    return topo_option_acks_synced(v, "log.ack_level", true);
+}
 /* Those whose names begin with `prefix`, in order, without it. */
 void topo_each_config(const struct topology *v, struct slice prefix, bool (*fn)(struct slice name, struct slice value, void *arg), void *arg);
 

@@ -34,6 +34,7 @@ struct amqp_limits {
     uint8_t dead_letter_overflow; /* enum amqp_overflow */
     uint8_t non_durable_queues;   /* enum amqp_non_durable */
     uint8_t queue_leader_locator; /* enum topo_locator */
+    bool early_transient_confirm;
 };
 enum amqp_non_durable { AMQP_NON_DURABLE_AUTO, AMQP_NON_DURABLE_REPLICATED, AMQP_NON_DURABLE_MEMORY }; /* as in options.def */
 enum amqp_overflow { AMQP_OVERFLOW_AUTO, AMQP_OVERFLOW_DROP, AMQP_OVERFLOW_WAIT }; /* as in options.def */

@@ -31,7 +31,7 @@ struct amqp_publish {
     struct amqp_channel *channel;
     uint64_t confirm; /* its number, 0: not confirming */
     struct slice exchange, routing_key, properties, body;
-    bool persistent;
+    bool persistent; /* its confirm waits for the commit of each queue on disk */
     uint8_t priority;
     int64_t expiration_ms;
     int err; /* of its first queue that refused it */

@@ -50,6 +50,7 @@ void amqp_front_set_limits(struct amqp_front *f, const struct amqp_limits *l)
     SET(max_queues, l->max_queues, 0u);
     SET(max_exchanges, l->max_exchanges, 0u);
     SET(non_durable_queues, l->non_durable_queues, AMQP_NON_DURABLE_AUTO);
+    SET(early_transient_confirm, l->early_transient_confirm, false);
     SET(queue_leader_locator, l->queue_leader_locator, 0);
     SET(dead_letter_overflow, l->dead_letter_overflow, AMQP_OVERFLOW_AUTO);
 #undef SET

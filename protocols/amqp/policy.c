@@ -93,8 +93,8 @@ struct topo_queue amqp_queue_effective(const struct topology *v, const struct to
     effective.args = amqp_effective_arguments(&p, q->args, space);
     if (!amqp_queue_is_quorum(q))
         return effective;
-    if (!slice_eq(topo_config(v, "amqp.quorum_queue_ack"), SLICE_LIT("quorum")))
-        add_default(&effective, "x-ack-level", "synced", space);
+    add_default(&effective, "x-ack-level",
+                topo_config_is(v, "amqp.quorum_queue_ack", "quorum") ? "quorum" : "synced", space);
     if (!__atomic_load_n(&requeues_in_published_order, __ATOMIC_RELAXED))
         add_default(&effective, "x-requeue-order", "requeued", space);
     return effective;

@@ -241,8 +241,11 @@ static const struct amqp_route *content_look(struct amqp_channel *ch, struct amq
     return route_find(ch, c, ret_properties, ret_temporary);
 }
 
-static bool is_persistent(const struct amqp_properties *properties, const struct amqp_route *route)
+/* A queue on disk stores every message, and most clients set no delivery mode. */
+static bool is_persistent(const struct amqp_session *s, const struct amqp_properties *properties, const struct amqp_route *route)
 {
+    if (!AMQP_LIMIT(s, early_transient_confirm))
+        return true;
     return properties->delivery_mode == 2 || route->to_quorum_queue || route->replicated_transient;
 }
 
@@ -253,7 +256,7 @@ const struct amqp_route *amqp_content_route(struct amqp_channel *ch, struct amqp
     int64_t expiration;
     const struct amqp_route *route = content_look(ch, c, &properties, &expiration, ret_temporary);
 
-    *ret_persistent = route != NULL && is_persistent(&properties, route);
+    *ret_persistent = route != NULL && is_persistent(ch->session, &properties, route);
     return route;
 }
 
@@ -318,7 +321,7 @@ static const struct amqp_route *publish_content(struct amqp_channel *ch, struct 
                                  .routing_key = c->routing_key,
                                  .properties = c->properties,
                                  .body = c->body,
-                                 .persistent = is_persistent(&properties, route),
+                                 .persistent = is_persistent(s, &properties, route),
                                  .priority = properties.priority,
                                  .expiration_ms = expiration_ms};
     if (route->unroutable && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {

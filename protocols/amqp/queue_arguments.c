@@ -53,6 +53,14 @@ static void add_redelivery(const struct topo_queue *q, struct queue_spec *s)
     s->orders_by_requeue = s->carries_failures && arg_is(args, "x-requeue-order", "requeued");
 }
 
+/* A non-durable queue is not expected to survive a power failure, so it waits for no fsync by default. */
+static enum log_ack_level ack_level_of(const struct topo_queue *q)
+{
+    if (arg_is(q->args, "x-ack-level", "synced"))
+        return LOG_ACK_SYNCED;
+    return !q->durable || arg_is(q->args, "x-ack-level", "quorum") ? LOG_ACK_QUORUM : LOG_ACK_DEFAULT;
+}
+
 void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
 {
     struct amqp_value v;
@@ -65,7 +73,7 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
         ret->delay_of = amqp_delay_of;
         return;
     }
-    ret->ack_synced = arg_is(q->args, "x-ack-level", "synced");
+    ret->ack_level = ack_level_of(q);
     ret->exclusive = q->exclusive;
     ret->auto_delete = q->auto_delete;
     ret->single_active = amqp_table_find(q->args, "x-single-active-consumer", &v) && v.type == 't' && v.i;

@@ -115,7 +115,8 @@ struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32
         q->durable = durable;
         spec = remote_spec(q);
         q->deduplicates = spec.key_of != NULL;
-        q->acks_synced = spec.ack_synced;
+        q->acks_synced = spec.ack_level == LOG_ACK_SYNCED ||
+                         (spec.ack_level == LOG_ACK_DEFAULT && log_store_acks_synced(aw->front->o.store));
         list_init(&q->batches);
         list_init(&q->ops);
         list_init(&q->waits);

@@ -48,6 +48,7 @@ static const char *node_option(const char *field)
         {"kafka_message_max_bytes", "kafka.message_max_bytes"},
         {"kafka_timestamp_after_max_ms", "kafka.timestamp_after_max"},
         {"kafka_timestamp_before_max_ms", "kafka.timestamp_before_max"},
+        {"log_ack_level", "log.ack_level"},
         {"log_retention_bytes", "log.retention_bytes"},
         {"log_retention_ms", "log.retention"},
         {"log_segment_bytes", "log.segment_bytes"},
@@ -86,7 +87,10 @@ enum kafka_config_source kafka_topic_config_default(const struct config *cfg,
                                                     char ret[KAFKA_CONFIG_TEXT])
 {
     if (row->def[0] == '=') {
-        snprintf(ret, KAFKA_CONFIG_TEXT, "%" PRId64, node_default(cfg, row->def + 1));
+        if (strcmp(row->def + 1, "log_ack_level") == 0)
+            snprintf(ret, KAFKA_CONFIG_TEXT, "%s", config_logs_ack_synced(cfg) ? "synced" : "quorum");
+        else
+            snprintf(ret, KAFKA_CONFIG_TEXT, "%" PRId64, node_default(cfg, row->def + 1));
         return config_is_set(cfg, node_option(row->def + 1)) ? KAFKA_SOURCE_STATIC : KAFKA_SOURCE_DEFAULT;
     }
     snprintf(ret, KAFKA_CONFIG_TEXT, "%s", row->def);

@@ -271,7 +271,7 @@ int kafka_handle_delete_groups(struct kafka_session *s, struct kafka_request *rq
         if (kafka_group_leave(s->front, &g, partition, NULL) != 0)
             codes[i] = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
         else /* also without a write: a retry finds the group gone before that is committed */
-            log_commit_add(&hold->commit, g.main, partition_guard_end(&g));
+            log_commit_add_state(&hold->commit, g.main, partition_guard_end(&g));
     }
     (void)log_hold_arm(hold);
     o = kafka_reply_begin(s, rq, &r);

@@ -97,7 +97,7 @@ void kafka_hold_for(struct kafka_session *s, struct log *l, int64_t end, uint64_
     struct log_hold *h = kafka_hold_new(s);
 
     log_commit_since(&h->commit, mark);
-    log_commit_add(&h->commit, l, end);
+    log_commit_add_state(&h->commit, l, end);
     (void)log_hold_arm(h);
 }
 

@@ -804,6 +804,20 @@ int config_override(struct config *cfg, const char *name, const char *value)
     return same;
 }
 
+void config_get_own(const struct config *cfg, const char *name, struct buf *out)
+{
+    int index = option_find(name);
+    union value own;
+
+    CHECK(index >= 0);
+    mutex_lock(&change_lock);
+    own = value_load(&options[index], cfg);
+    if (cfg->sources[index].shared)
+        own.i = cfg->sources[index].own;
+    mutex_unlock(&change_lock);
+    value_print(&options[index], &own, out);
+}
+
 bool config_differs(const struct config *cfg, const char *name, struct buf *value, struct buf *where)
 {
     int index = option_find(name);

@@ -24,7 +24,8 @@ struct config_list {
 
 /* The words of ENUM options, in the order of options.def. */
 enum config_debug_command { CONFIG_DEBUG_NO, CONFIG_DEBUG_LOCAL, CONFIG_DEBUG_YES };
-enum config_kv_ack { CONFIG_ACK_NONE, CONFIG_ACK_LEADER, CONFIG_ACK_QUORUM, CONFIG_ACK_SYNCED };
+enum config_kv_ack { CONFIG_ACK_NONE, CONFIG_ACK_LEADER, CONFIG_ACK_QUORUM, CONFIG_ACK_SYNCED, CONFIG_ACK_AUTO };
+enum config_log_ack_level { CONFIG_LOG_ACK_AUTO, CONFIG_LOG_ACK_QUORUM, CONFIG_LOG_ACK_SYNCED };
 enum config_kv_persistence { CONFIG_PERSISTENCE_LOG, CONFIG_PERSISTENCE_NONE };
 enum config_resp_mode { CONFIG_RESP_CLUSTER, CONFIG_RESP_PRIMARY, CONFIG_RESP_AUTO };
 enum config_log_fsync { CONFIG_FSYNC_INTERVAL, CONFIG_FSYNC_ALWAYS, CONFIG_FSYNC_NEVER };
@@ -71,6 +72,7 @@ struct config {
 #define OPTION(section, name, type, def, min, max, when, help) CONFIG_FIELD_##type(section, name)
 #include "config/options.def"
 #undef OPTION
+    int64_t kv_ack_setting;        /* kv.ack as set; kv_ack is the level in effect, and never CONFIG_ACK_AUTO */
     struct config_source *sources; /* owned: where each value came from */
     const char *own_seed;          /* of cluster_seeds: an address of this machine; NULL: none is known */
     void (*changed)(void *arg);    /* config_on_change */
@@ -89,6 +91,16 @@ static inline bool config_allows_unauthenticated(const struct config *cfg)
 static inline bool config_guest_is_open(const struct config *cfg)
 {
     return cfg->security_development != 0 || cfg->security_guest == CONFIG_GUEST_OPEN;
+}
+
+/* Whether topics, queues and coordinators use ack level synced unless they set their own level. */
+static inline bool config_logs_ack_synced(const struct config *cfg)
+{
+    int64_t level = CONFIG_GET(cfg, log_ack_level);
+
+    if (level == CONFIG_LOG_ACK_AUTO)
+        return CONFIG_GET(cfg, log_fsync) != CONFIG_FSYNC_NEVER;
+    return level == CONFIG_LOG_ACK_SYNCED;
 }
 
 /* `file` NULL: no file. argv[0..argc) are the arguments to take, all of the form --section.name=value. 0, or
@@ -160,6 +172,8 @@ void config_on_share(struct config *cfg, config_share_fn *share, void *arg);
 /* The cluster's value comes into force; the node's own is remembered. Any thread. 1: it is in force already; 0; ERR_NOT_FOUND, ERR_INVALID: another build's. */
 int config_take(struct config *cfg, const char *name, const char *value);
 int config_override(struct config *cfg, const char *name, const char *value); /* the same for any numeric option */
+/* This node's own value of a numeric option, even if the cluster's is in force. */
+void config_get_own(const struct config *cfg, const char *name, struct buf *out);
 /* Whether this node's file or command line says otherwise than the cluster: its value, and where it stands. */
 bool config_differs(const struct config *cfg, const char *name, struct buf *value, struct buf *where);
 

@@ -518,9 +518,26 @@ bool value_equal(const struct option *o, const union value *a, const union value
     return o->type == OPT_FLOAT ? a->f == b->f : a->i == b->i;
 }
 
+static size_t stored_at(const struct option *o)
+{
+    return o->offset == offsetof(struct config, kv_ack) ? offsetof(struct config, kv_ack_setting) : o->offset;
+}
+
+/* topo_kv_acks_synced applies the same rule to a cluster's settings. */
+static int64_t kv_ack_in_effect(const struct config *cfg)
+{
+    int64_t level = CONFIG_GET(cfg, kv_ack_setting);
+
+    if (level != CONFIG_ACK_AUTO)
+        return level;
+    if (CONFIG_GET(cfg, kv_persistence) == CONFIG_PERSISTENCE_NONE || CONFIG_GET(cfg, log_fsync) == CONFIG_FSYNC_NEVER)
+        return CONFIG_ACK_LEADER;
+    return CONFIG_ACK_SYNCED;
+}
+
 union value value_load(const struct option *o, const struct config *cfg)
 {
-    const void *field = (const char *)cfg + o->offset;
+    const void *field = (const char *)cfg + stored_at(o);
     union value v = {0};
 
     if (is_text(o))
@@ -536,7 +553,7 @@ union value value_load(const struct option *o, const struct config *cfg)
 
 void value_store(const struct option *o, struct config *cfg, union value v)
 {
-    void *field = (char *)cfg + o->offset;
+    void *field = (char *)cfg + stored_at(o);
     union value old = value_load(o, cfg);
 
     if (is_text(o))
@@ -549,4 +566,5 @@ void value_store(const struct option *o, struct config *cfg, union value v)
         __atomic_store_n((int64_t *)field, v.i, __ATOMIC_RELAXED);
     if (is_text(o) || is_list(o))
         value_fini(o, &old);
+    __atomic_store_n(&cfg->kv_ack, kv_ack_in_effect(cfg), __ATOMIC_RELAXED);
 }

@@ -295,7 +295,17 @@ static void add(struct log_commit *c, struct log *l, int64_t end, bool synced)
         add_round(c, l, end);
 }
 
+static bool commits_at_synced(const struct log *l)
+{
+    return log_acks_synced(l) && (l->kind != LOG_MAIN || store_fsync(l->store) == LOG_FSYNC_ALWAYS);
+}
+
 void log_commit_add(struct log_commit *c, struct log *l, int64_t end)
+{
+    add(c, l, end, commits_at_synced(l));
+}
+
+void log_commit_add_state(struct log_commit *c, struct log *l, int64_t end)
 {
     add(c, l, end, log_acks_synced(l));
 }
@@ -329,7 +339,7 @@ int64_t log_synced(const struct log *l)
 
 bool log_committed(const struct log *l, int64_t end)
 {
-    if (log_acks_synced(l))
+    if (commits_at_synced(l))
         return end <= log_synced(l);
     if (ALOAD(&l->replicated))
         return end <= ALOAD(&l->hw);

@@ -1,6 +1,8 @@
 #include "log/hold_replies_until_commit.h"
 
+#include "base/clock.h"
 #include "base/mem.h"
+#include "log/fsync_waits.h"
 
 static void hold_free(struct log_hold *h)
 {
@@ -15,6 +17,8 @@ static void committed(struct log_commit *commit, int err)
     struct log_hold *h = CONTAINER_OF(commit, struct log_hold, commit);
 
     list_remove(&h->node);
+    if (h->fsync_round != 0 && err == 0)
+        fsync_waits_add(log_store_redis_waits(commit->store), h->fsync_round, h->armed_us, clock_mono_us());
     if (h->patch != NULL)
         h->patch(h, err);
     log_hold_release(h, h->patch != NULL ? 0 : err);
@@ -52,6 +56,9 @@ void log_hold_release(const struct log_hold *h, int err)
 
 bool log_hold_arm(struct log_hold *h)
 {
+    h->fsync_round = h->conn->ops->protocol == CONN_RESP ? h->commit.round : 0;
+    if (h->fsync_round != 0)
+        h->armed_us = clock_mono_us();
     if (log_commit_arm(&h->commit)) {
         log_hold_release(h, 0);
         hold_free(h);

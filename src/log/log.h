@@ -33,6 +33,7 @@ enum log_fsync { LOG_FSYNC_INTERVAL, LOG_FSYNC_ALWAYS, LOG_FSYNC_NEVER };
 struct log_store_options {
     const char *data_dir;         /* created when missing */
     enum log_fsync fsync;
+    bool acks_synced;             /* the ack level of logs without their own is synced instead of quorum */
     uint32_t sync_interval_ms;    /* default 1000 */
     uint64_t segment_bytes;       /* default 64 MiB; at least 1 MiB in production, tests go lower */
     uint64_t disk_reserve_bytes;  /* below this much free space growth is refused (log_store_may_grow) */
@@ -53,6 +54,9 @@ struct log_store_options {
 
 /* Another policy while it runs; what waits already is served as it was told. Any thread. */
 void log_store_set_fsync(struct log_store *s, enum log_fsync fsync, uint32_t interval_ms);
+/* The same for log_store_options.acks_synced. */
+void log_store_set_acks_synced(struct log_store *s, bool on);
+bool log_store_acks_synced(const struct log_store *s);
 /* Takes data_dir/lock (ERR_IN_USE when another process has it), reads the sync marks and boot id, starts the sync thread. The recovery verdict
  * (clean, crash on the same boot, other boot: rule 4) holds for every log opened from then on. */
 int log_store_open(const struct log_store_options *options, struct workers *ws, struct log_store **ret);
@@ -308,8 +312,12 @@ uint64_t log_commit_mark(void);
 /* A commit made long ago begins now, as far as what it is told of from now on goes. */
 void log_commit_begin(struct log_commit *c);
 void log_commit_since(struct log_commit *c, uint64_t mark);
-/* Waits for [.., end) of this log. Several logs may be added before arming; whoever added must arm or cancel. */
+/* Waits for [.., end) of this log. Several logs may be added before arming; whoever added must arm or cancel.
+ * A topic or queue log uses its own ack level. Redis clients choose theirs, so a main log uses quorum here, unless
+ * `log.fsync` is always. */
 void log_commit_add(struct log_commit *c, struct log *l, int64_t end);
+/* The same for coordinator state in a main log, at the log's own ack level. */
+void log_commit_add_state(struct log_commit *c, struct log *l, int64_t end);
 /* The same at ack level synced, whatever `log.fsync` says. */
 void log_commit_add_synced(struct log_commit *c, struct log *l, int64_t end);
 /* The same at ack level quorum, whatever the log's own level. */
@@ -321,10 +329,11 @@ bool log_has_commit_waiters(struct log *l);
 int64_t log_synced(const struct log *l);
 /* True: [.., end) is synced. False: it was requested; a replicated log calls its high watermark watch when log_synced advances. */
 bool log_request_synced(struct log *l, int64_t end);
-/* Makes synced the log's own ack level, which log_commit_add and log_committed use. */
-void log_set_ack_synced(struct log *l, bool on);
-bool log_acks_synced(const struct log *l); /* also with `log.fsync: always` */
-/* Whether a commit of [.., end) would have nothing to wait for; any thread. */
+/* A log's own ack level is the store's, unless its topic or queue selects one. `log.fsync: always` overrides both. */
+enum log_ack_level { LOG_ACK_DEFAULT, LOG_ACK_QUORUM, LOG_ACK_SYNCED };
+void log_set_ack_level(struct log *l, enum log_ack_level level);
+bool log_acks_synced(const struct log *l);
+/* Whether log_commit_add of [.., end) would have nothing to wait for; any thread. */
 bool log_committed(const struct log *l, int64_t end);
 /* True: already satisfied, `done` will not be called. False: `done` is called later on the worker. */
 bool log_commit_arm(struct log_commit *c);

@@ -19,6 +19,7 @@
 #include "base/memory_barrier.h"
 #include "base/mutex.h"
 #include "log/journal.h"
+#include "log/fsync_waits.h"
 #include "log/log.h"
 #include "log/ref.h"
 
@@ -195,7 +196,7 @@ struct log {
     int64_t lost_synced;        /* ... and what was synced */
     struct list synced_waits;   /* like `waits`, for the synced offset */
     int64_t synced, synced_wanted; /* atomic; written under the wait mutex */
-    bool ack_synced;            /* atomic */
+    uint8_t ack_level;          /* atomic: enum log_ack_level */
 
     uint32_t opens; /* under table_mutex */
     int refs; /* atomic: table, everybody who opened it, dirty stack, janitor, commits that wait */
@@ -254,6 +255,7 @@ struct log_store {
     uint32_t level;             /* atomic: feature level to write at */
     uint8_t boot_id[16];
     enum log_verdict verdict; /* of logs the ledger does not know */
+    struct fsync_waits redis_waits;
     bool power_lost; /* atomic: what was not synced may be missing, and the node has not said so yet */
     bool incomplete; /* atomic: see log_store_incomplete */
     bool salvaged;   /* the logs were found without a ledger, and commands over several partitions were not judged since */

@@ -150,15 +150,31 @@ bool log_request_synced(struct log *l, int64_t end)
     return false;
 }
 
-void log_set_ack_synced(struct log *l, bool on)
+void log_set_ack_level(struct log *l, enum log_ack_level level)
 {
-    if (ALOADX(&l->ack_synced) != on)
-        ASTOREX(&l->ack_synced, on);
+    if (ALOADX(&l->ack_level) != level)
+        ASTOREX(&l->ack_level, (uint8_t)level);
+}
+
+void log_store_set_acks_synced(struct log_store *s, bool on)
+{
+    ASTOREX(&s->opt.acks_synced, on);
+}
+
+bool log_store_acks_synced(const struct log_store *s)
+{
+    return ALOADX(&s->opt.acks_synced);
 }
 
 bool log_acks_synced(const struct log *l)
 {
-    return !l->memory && (ALOADX(&l->ack_synced) || store_fsync(l->store) == LOG_FSYNC_ALWAYS);
+    enum log_ack_level level = ALOADX(&l->ack_level);
+
+    if (l->memory)
+        return false;
+    if (store_fsync(l->store) == LOG_FSYNC_ALWAYS)
+        return true;
+    return level == LOG_ACK_DEFAULT ? log_store_acks_synced(l->store) : level == LOG_ACK_SYNCED;
 }
 
 void hw_bound(struct log *l)

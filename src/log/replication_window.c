@@ -75,7 +75,7 @@ static void set_marker(struct replication_window *w, struct worker *worker, stru
     *w = (struct replication_window){.marker = m};
     io_timer_init(&m->timer, resume_if_stalled);
     log_commit_init(&m->commit, worker, marker_done);
-    log_commit_add(&m->commit, l, log_end(l));
+    log_commit_add_quorum(&m->commit, l, log_end(l));
     /* If the log has just stopped being replicated, the commit holds no reference to it. */
     if (m->commit.wait_count == 0 || log_commit_arm(&m->commit))
         replication_window_fini(w);

@@ -1,7 +1,7 @@
 /* The message record: the value of a QUEUE_MESSAGE effect. Its key is the kind and database 0 with an empty
  * name; its record timestamp is the time of publishing, which x-message-ttl counts from.
  *
- *   u8       flags: 1 persistent (delivery-mode 2), 2 expires, 4 has a priority, 16 was dead-lettered,
+ *   u8       flags: 1 treated as persistent, 2 expires, 4 has a priority, 16 was dead-lettered,
  *            32 has blind keys, 64 has failures; other bits zero
  *   uvarint  expire_at_ms            when flag 2: absolute, from the property `expiration`
  *   u8       priority                when flag 4

@@ -64,7 +64,7 @@ static int settle(struct queue *q, int err)
         discard(q);
         return err;
     }
-    log_set_ack_synced(q->log, q->spec.ack_synced);
+    log_set_ack_level(q->log, q->spec.ack_level);
     q->apart = false;
     buf_fini(&q->own_window);
     queue_enter(q->table, q);

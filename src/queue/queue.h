@@ -196,7 +196,7 @@ struct queue_spec {
     bool (*key_of)(struct slice properties, struct queue_key *ret);
     bool durable, exclusive,
         auto_delete;      /* exclusive queues live in memory whatever `durable` says (rule 18) */
-    bool ack_synced;      /* its commits use ack level synced */
+    uint8_t ack_level;    /* enum log_ack_level: of its commits */
     bool single_active;   /* x-single-active-consumer */
     bool yields;          /* ... who gives way to one of a higher priority, once it has settled what it holds */
     uint8_t max_priority; /* x-max-priority; 0: not a priority queue */

@@ -80,7 +80,7 @@ void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms
     CHECK(spec->id == was.id && spec->max_priority == was.max_priority);
     queue_see_time(q->table, now_ms);
     q->spec = *spec;
-    log_set_ack_synced(q->log, spec->ack_synced);
+    log_set_ack_level(q->log, spec->ack_level);
     if (spec->message_ttl_ms != was.message_ttl_ms && q->ready > 0) {
         q->has_ttl = true;
         q->next_expiry = 0;

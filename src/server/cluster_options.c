@@ -21,6 +21,8 @@
 
 #define FACTOR "cluster.replication_factor"
 #define MIN_INSYNC "cluster.min_insync"
+#define KV_ACK "kv.ack"
+#define KV_ACK_MIGRATED "migrated.kv.ack" /* exists once the stored kv.ack is known not to be a former default */
 
 enum { VALUE_MAX = 64, INIT_RETRY_US = 5000000 };
 
@@ -197,22 +199,54 @@ static struct option_change *option_change_new(struct server *s)
     return x;
 }
 
+/* With a view, the proposal fails if the setting has changed since. */
+static void propose_setting(struct server *s, const struct topology *v, const char *name, struct slice value)
+{
+    struct option_change *x = option_change_new(s);
+
+    topo_cmd_guard(&x->p.command, v, TOPO_OF_SETTING, slice_str(name));
+    topo_cmd_config_put(&x->p.command, slice_str(name), value);
+    topology_propose(s->topology, &x->p);
+}
+
 /* Proposes the controller's local value if the cluster has none. */
 static void propose_initial(struct server *s, const char *name)
 {
     const struct topology *v = topology_view(s->topology);
-    struct option_change *x;
     char value[VALUE_MAX];
     struct buf own = {0};
 
     if (has_own_field(name) || cluster_value(v, name, value))
         return;
-    x = option_change_new(s);
     CHECK(config_get(s->config, name, &own) == 0);
-    topo_cmd_guard(&x->p.command, v, TOPO_OF_SETTING, slice_str(name));
-    topo_cmd_config_put(&x->p.command, slice_str(name), buf_slice(&own));
+    propose_setting(s, v, name, buf_slice(&own));
     buf_fini(&own);
-    topology_propose(s->topology, &x->p);
+}
+
+static void mark_kv_ack_migrated(struct server *s)
+{
+    bool is_marked = topo_config(topology_pin(s->topology), KV_ACK_MIGRATED).data != NULL;
+
+    topology_unpin(s->topology);
+    if (!is_marked)
+        propose_setting(s, NULL, KV_ACK_MIGRATED, SLICE_LIT("true"));
+}
+
+/* Earlier releases stored their default, leader, as if it had been chosen. The controller replaces that value with
+ * its own, once. Nodes of those releases ignore the value auto. */
+static void migrate_kv_ack(struct server *s)
+{
+    const struct topology *v = topology_view(s->topology);
+    struct buf own = {0};
+
+    if (topo_config(v, KV_ACK_MIGRATED).data != NULL || topo_config(v, KV_ACK).data == NULL)
+        return;
+    config_get_own(s->config, KV_ACK, &own);
+    if (topo_config_is(v, KV_ACK, "leader") && !slice_eq(buf_slice(&own), SLICE_LIT("leader")))
+        propose_setting(s, v, KV_ACK, buf_slice(&own));
+    else
+        mark_kv_ack_migrated(s);
+    buf_fini(&own);
 }
 
 void server_follow_shared(struct server *s)
@@ -232,6 +266,7 @@ void server_follow_shared(struct server *s)
         (s->internal->shared_settled_us == 0 || now - s->internal->shared_settled_us > INIT_RETRY_US)) {
         s->internal->shared_settled_us = now;
         each_shared(s, propose_initial);
+        migrate_kv_ack(s);
     }
 }
 
@@ -251,6 +286,8 @@ int server_share_option(void *arg, const char *name, const char *value, struct c
         buf_printf(why, "%s: %s\n", name, err_text(ERR_STANDBY));
         return ERR_STANDBY;
     }
+    if (strcmp(name, KV_ACK) == 0)
+        mark_kv_ack_migrated(s);
     /* A worker cannot wait. It applies the value at once, for the rest of the command or transaction. */
     if (worker_current() != NULL) {
         struct option_change *x = option_change_new(s);

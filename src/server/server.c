@@ -371,6 +371,7 @@ static int open_engines(struct server *s)
     struct log_store_options logs = {
         .data_dir = s->config->node_data_dir,
         .fsync = (enum log_fsync)CONFIG_GET(s->config, log_fsync),
+        .acks_synced = config_logs_ack_synced(s->config),
         .sync_interval_ms = (uint32_t)CONFIG_GET(s->config, log_fsync_interval_ms),
         .segment_bytes = (uint64_t)s->config->log_segment_bytes,
         .disk_reserve_bytes = (uint64_t)s->config->log_disk_reserve,
@@ -466,6 +467,7 @@ static struct amqp_limits amqp_limits_of(const struct server *s, const struct co
         .consumer_timeout_ms = (uint32_t)CONFIG_GET(c, amqp_consumer_timeout_ms),
         .max_queues = (uint32_t)CONFIG_GET(c, amqp_max_queues),
         .max_exchanges = (uint32_t)CONFIG_GET(c, amqp_max_exchanges),
+        .early_transient_confirm = CONFIG_GET(c, amqp_early_transient_confirm) != 0,
         .non_durable_queues = (uint8_t)CONFIG_GET(c, amqp_non_durable_queues),
         .queue_leader_locator = (uint8_t)CONFIG_GET(c, amqp_queue_leader_locator),
         .dead_letter_overflow = (uint8_t)CONFIG_GET(c, amqp_dead_letter_overflow),
@@ -576,6 +578,7 @@ static void apply_config(void *arg)
     diag_set_level((enum diag_level)CONFIG_GET(s->config, diag_level));
     if (logs != NULL) {
         log_store_set_fsync(logs, (enum log_fsync)CONFIG_GET(s->config, log_fsync), (uint32_t)CONFIG_GET(s->config, log_fsync_interval_ms));
+        log_store_set_acks_synced(logs, config_logs_ack_synced(s->config));
         log_store_set_scrub(logs, (uint64_t)CONFIG_GET(s->config, log_scrub_interval_ms), (uint64_t)CONFIG_GET(s->config, log_scrub_rate));
     }
     budget_set((uint64_t)CONFIG_GET(s->config, node_memory_limit));

@@ -21,7 +21,7 @@ static bool mark_queue(const struct topo_queue *q, void *arg)
         return true;
     effective = amqp_queue_effective(m->view, q, &space);
     amqp_queue_spec(&effective, &spec);
-    m->synced[q->partition] = spec.ack_synced;
+    m->synced[q->partition] = spec.ack_level == LOG_ACK_SYNCED;
     buf_fini(&space);
     return true;
 }
@@ -41,8 +41,7 @@ void server_mark_synced_partitions(const struct topology *v, bool *synced)
 {
     struct marking m = {v, synced};
 
-    if (slice_eq(topo_config(v, "log.fsync"), SLICE_LIT("always")) ||
-        slice_eq(topo_config(v, "kv.ack"), SLICE_LIT("synced"))) {
+    if (topo_config_is(v, "log.fsync", "always") || topo_kv_acks_synced(v) || topo_logs_ack_synced(v)) {
         for (uint32_t i = 0; i < v->total_partitions; i++)
             synced[i] = true;
         return;

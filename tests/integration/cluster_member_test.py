@@ -577,7 +577,7 @@ def options_that_all_nodes_have_alike_are_the_clusters():
         # On one node for all; by a client as well.
         assert ctl(c.members[0], "config", "set", "kv.ack", "quorum").returncode == 0
         assert [value_of(m, "kv.ack") for m in c.members] == ["quorum"] * 3
-        assert ask(c.members[1], "CONFIG", "SET", "appendfsync", "always") == b"OK"
+        assert ask(c.members[1], "CONFIG", "SET", "log.fsync", "always") == b"OK"
         for m in c.members:
             eventually(lambda m=m: value_of(m, "log.fsync") == "always", retry=AssertionError)
         assert ctl(c.members[0], "config", "set", "cluster.lease", "3s").returncode == 1

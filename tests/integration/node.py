@@ -24,7 +24,7 @@ import time
 import urllib.request
 
 from harness_settings import BUILD, PATIENCE, SHORT, THREADS  # noqa: F401
-from server_checks import FENCING, crash_report, declared, fail_on, open_nodes, require_faults, sanitizer_report, undeclared_errors  # noqa: F401
+from server_checks import FENCING, WEAK_ACKS, crash_report, declared, fail_on, open_nodes, require_faults, sanitizer_report, undeclared_errors  # noqa: F401
 from waiting import UNREACHABLE, CtlError, WaitTimeout, eventually  # noqa: F401
 from wire import Kafka, Resp
 
@@ -131,11 +131,18 @@ class Node:
     def listen_options(self):
         return ["--%s.listen=%s:%d" % (p, self.host, self.ports[p]) for p in PROTOCOLS if p in self.ports]
 
+    def ack_options(self):
+        """Leaves alone what the test sets itself, and earlier releases, which have these levels by default."""
+        own = " ".join([*self.args, *getattr(self.cluster, "config", ())])
+        if not declared.weak_acks or "--config" in own or self.program != os.path.join(BUILD, "gomsgd"):
+            return []
+        return ["--%s=%s" % option for option in WEAK_ACKS.items() if option[0] not in own]
+
     def command(self):
         options = self.listen_options() if self.cluster is None else self.cluster.options_of(self)
         if self.cluster is None and declared.threads:  # no test depends on the number of cores
             options.append("--node.threads=%d" % declared.threads)
-        return self.prefix + [self.program, "--node.data_dir=" + self.data] + options + self.args
+        return self.prefix + [self.program, "--node.data_dir=" + self.data] + options + self.ack_options() + self.args
 
     def start(self, wait="default", timeout=30, env=None):
         """Starts the process and waits until it is "ready", or only listening for "resp", or (None) not at all."""

@@ -290,7 +290,7 @@ def started(node):
     path = os.path.join(node.root, "gomsg.yaml")
     open(path, "w").close()
     # Rounds come only when somebody waits for one; segments are small.
-    node.args = ["--config", path, "--log.fsync_interval=1h", "--log.segment_bytes=1MiB", "--log.scrub_rate=64KiB"]
+    node.args = ["--config", path, "--kv.ack=leader", "--log.fsync_interval=1h", "--log.segment_bytes=1MiB", "--log.scrub_rate=64KiB"]
     node.start()
     return node
 
@@ -305,6 +305,7 @@ OF_CACHE_MODE = ["kv.persistence"]  # resp/cache_mode_test.py
 OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (s, r) for s in ("kv", "amqp", "kafka") for r in ("memory", "disk")]
 OF_BUDGETS += ["diag.stall_after"]  # ops/incidents_test.py
 OF_ACK_LEVELS = ["amqp.quorum_queue_ack", "kafka.standalone_fsync"]  # cluster/ack_synced_test.py
+OF_ACK_LEVELS += ["log.ack_level", "amqp.early_transient_confirm"]  # cluster/ack_synced_test.py
 OF_ACK_LEVELS += ["kv.early_pop_reply"]  # resp/early_pop_reply_test.py
 OF_REQUEUE_ORDER = ["amqp.quorum_requeue_order"]  # tests/released/migration_test.py
 OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py

@@ -34,6 +34,8 @@ DISK_FAILURE_ERRORS = (
 REMOVAL_ERRORS = ("the node cannot take part in its cluster", "this node leaves the Raft group until it is restarted")
 # Logged by a node that starts with an old copy of its disk, and by the controller.
 OLD_DISK_ERRORS = (*REMOVAL_ERRORS, "a node lost entries that it had written", "this data directory is an old copy")
+# For tests that are not about durability, so that they do not wait for an fsync after each write.
+WEAK_ACKS = {"kv.ack": "leader", "log.ack_level": "quorum"}
 
 
 class ServerProblem(Exception):
@@ -47,14 +49,15 @@ class Declarations:
     faults: bool = True  # whether nodes of a cluster may be stopped, paused or disconnected
     errors: list[str] = field(default_factory=list)
     threads: int = 0  # the default of node.threads; 0 is one per core
+    weak_acks: bool = False  # whether nodes get WEAK_ACKS
 
 
 declared = Declarations()
 open_nodes = []  # the runner checks these after each test
 
 
-def begin_test(faults):
-    declared.faults, declared.errors, declared.threads = faults, [], 2
+def begin_test(faults, weak_acks=False):
+    declared.faults, declared.errors, declared.threads, declared.weak_acks = faults, [], 2, weak_acks
 
 
 def expect_errors(*messages):

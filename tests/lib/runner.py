@@ -18,8 +18,9 @@ import time
 import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
-from harness_settings import SHORT, TOP  # noqa: F401
+from harness_settings import SHORT, TOP
 from server_checks import begin_test, fail_on, open_nodes
 
 TAGS = {
@@ -27,6 +28,7 @@ TAGS = {
     "long": "runs only in `check --full`",
     "long-form": "depends on LONG, so `check --full` runs it again with --long",
     "faults": "stops, pauses or disconnects nodes of a cluster, and so gets the default timers",
+    "default-acks": "keeps the default ack levels; other tests in tests/integration get server_checks.WEAK_ACKS",
     "downloads": "installs client libraries, and so runs without a network namespace",
 }
 LONG = "--long" in sys.argv
@@ -96,18 +98,25 @@ def run_test(t, shared):
 
 def attempt(name, action, quiet=False):
     """Prints and returns the result: True, False, or None for a skip."""
-    begin = time.monotonic()
+    started = time.monotonic()
     try:
         action()
     except Skip as why:
         return report_skip(name, why)
     except Exception:
-        print("not ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
+        print("not ok %s (%.1f s)" % (name, time.monotonic() - started), flush=True)
         traceback.print_exc(file=sys.stdout)
         return False
     if not quiet:
-        print("ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
+        print("ok %s (%.1f s)" % (name, time.monotonic() - started), flush=True)
     return True
+
+
+def begin(tests):
+    """Declares what these tests need."""
+    tags = {tag for t in tests for tag in t.tags}
+    is_integration = Path(sys.argv[0]).resolve().is_relative_to(TOP / "tests" / "integration")
+    begin_test("faults" in tags, weak_acks=is_integration and "default-acks" not in tags)
 
 
 def run_and_exit(tests, fixture=None):
@@ -115,11 +124,10 @@ def run_and_exit(tests, fixture=None):
     results = []
 
     def run_all():
-        faults = any("faults" in t.tags for t in tests)
-        begin_test(faults)
+        begin(tests)
         with (fixture or contextlib.nullcontext)() as shared:
             for t in tests:
-                begin_test("faults" in t.tags)
+                begin([t])
                 results.append(attempt(t.name, lambda t=t: run_test(t, shared or ())))
 
     if attempt("all tests", run_all, quiet=True) is False:

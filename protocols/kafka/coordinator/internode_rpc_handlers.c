@@ -197,5 +197,5 @@ void rpc_perform(struct kafka_front *f, struct rpc_result *r, bool open, struct 
         r->code = err == ERR_NOT_LEADER ? code_of(err) : KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     /* A lost completion is redone, and later operations wait for the same log. */
     else if (r->order.kind != RPC_COMPLETE && !rpc_is_retriable(r->code))
-        log_commit_add(commit, g.main, partition_guard_end(&g));
+        log_commit_add_state(commit, g.main, partition_guard_end(&g));
 }

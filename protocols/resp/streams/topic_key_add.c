@@ -124,6 +124,17 @@ static uint32_t add_pipelined(const struct exec *x, struct topic_keys *all, uint
     return n;
 }
 
+/* kv.ack selects the ack level, not the topic's default. */
+static void hold_for_entries(struct exec *x, struct log *l, int64_t end)
+{
+    const struct resp_front *f = x->w->front;
+
+    if (CONFIG_GET(f->o.config, kv_ack) == CONFIG_ACK_SYNCED || log_store_sync_always(f->o.store))
+        hold_note(x->w, l, end, true);
+    else
+        log_commit_add_quorum(&x->w->hold->commit, l, end);
+}
+
 static int append(struct exec *x, struct topic_use *u, struct kv_stream_id *ret_first)
 {
     struct slice batch = batch_finish(&u->all->batch);
@@ -142,7 +153,7 @@ static int append(struct exec *x, struct topic_use *u, struct kv_stream_id *ret_
         return err;
     x->unknown = true; /* if unlocking the partition fails, the error must not imply "not done" */
     if (x->w->hold != NULL)
-        hold_note(x->w, l, done.next, true);
+        hold_for_entries(x, l, done.next);
     if (flushes)
         log_commit_add_synced(&x->w->hold->commit, l, done.next);
     log_store_sync_within(x->w->front->o.store, topo_topic_flush_ms(u->topic));

@@ -11,9 +11,12 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
+from kafka_groups import commit
+from kafka_txn import Brokers, Producer
 from local_cluster import Cluster, healthy, node_id, partitions
 from node import Node, eventually, thread_held
 from runner import run_tests, test
+from stream_queues import STREAM, text
 from wire import Amqp, Kafka, Resp, batch, longstr, shortstr
 
 QUORUM_QUEUE = shortstr("x-queue-type") + b"S" + longstr("quorum")
@@ -43,35 +46,93 @@ def publisher(node, queue, arguments=b"", vhost="/", persistent=True):
     return write
 
 
-def transaction(node, queue):
+def transaction(node, queue, arguments=QUORUM_QUEUE, persistent=True):
     c = Amqp(node.ports["amqp"])
-    c.declare(queue, arguments=QUORUM_QUEUE)
+    c.declare(queue, arguments=arguments)
     c.method(1, 90, 10)
     c.expect(90, 11)
 
     def write():
-        c.publish(queue, b"m")
+        c.publish(queue, b"m", persistent=persistent)
         c.method(1, 90, 20)
         c.expect(90, 21)
 
     return write
 
 
-def producer(node, topic, *config):
+def producer(node, topic, *config, acks=-1):
     k = Kafka(node.ports["kafka"])
     body = struct.pack(">i", 1) + k.string(topic) + struct.pack(">ihii", 1, -1, 0, len(config) // 2)
     k.request(19, 4, body + b"".join(map(k.string, config)) + struct.pack(">ib", 10000, 0))
     assert k.response()[10 + len(topic) :][:2] == b"\0\0"
 
     def write():
-        assert k.produce(topic, 0, batch([b"m"]))[0] == 0
+        assert k.produce(topic, 0, batch([b"m"]), acks=acks)[0] == 0
 
     return write
 
 
+def redis_writer(node, *command):
+    c = Resp(node.ports["resp"])
+    return lambda: c.call(*command)
+
+
+def offset_committer(node, topic):
+    k = Kafka(node.ports["kafka"])
+
+    def write():
+        assert commit(k, "group", topic=topic) == 0
+
+    return write
+
+
+def kafka_transaction(node, topic):
+    """Returns one write for each step. A step can run once."""
+    steps = {name: Producer(Brokers([node.ports["kafka"]]), name) for name in ("init", "add", "records", "end")}
+    assert [steps[name].init() for name in ("add", "records", "end")] == [0, 0, 0]
+    assert steps["records"].add(topic, 0) == [0] and steps["end"].send(topic, 0, "m") == 0
+
+    def succeeds(step, *arguments):
+        def write():
+            assert step(*arguments) in (0, [0])
+
+        return write
+
+    return {
+        "InitProducerId": succeeds(steps["init"].init),
+        "AddPartitionsToTxn": succeeds(steps["add"].add, topic, 0),
+        "transactional records": succeeds(steps["records"].produce, topic, 0, "m"),
+        "EndTxn": succeeds(steps["end"].end, True),
+    }
+
+
+def default_writes(node, gateway):
+    """Writes that ask for no ack level. Each has run once, so that its log is open."""
+    admin(node, "topics", "create", "entries", "--redis-stream")
+    writes = {
+        "SET": redis_writer(node, "SET", "k", "v"),
+        "XADD to a topic": redis_writer(node, "XADD", "entries", "*", "f", "v"),
+        "acks=all": producer(node, "plain"),
+        "offset commit": offset_committer(node, "plain"),
+        "outbox": redis_writer(node, "GOMSG", "PRODUCE", "plain", "k", "v"),
+    }
+    for where, via in ("local", node), ("gateway", gateway):
+        writes[f"{where} persistent"] = publisher(via, f"{where}-persistent")
+        writes[f"{where} transient"] = publisher(via, f"{where}-transient", persistent=False)
+        writes[f"{where} stream"] = publisher(via, f"{where}-stream", STREAM, persistent=False)
+        writes[f"{where} tx.commit"] = transaction(via, f"{where}-tx", b"", persistent=False)
+    return run_once(writes)
+
+
+def run_once(writes):
+    for write in writes.values():
+        write()
+    return writes
+
+
 def check_while_disks_hang(nodes, waiting, answered):
     """Both dicts map a name to a write. Those in `waiting` must complete only after the fsyncs resume."""
-    with ThreadPoolExecutor(len(waiting)) as pool:
+    with ThreadPoolExecutor(len(waiting) + 1) as pool:
         with contextlib.ExitStack() as held:
             time.sleep(0.2)  # lets the sync threads finish their rounds
             for node in nodes:
@@ -86,9 +147,78 @@ def check_while_disks_hang(nodes, waiting, answered):
     assert not early, early
 
 
+@test("faults", "default-acks")
+def by_default_a_cluster_acknowledges_only_what_a_majority_has_fsynced():
+    with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s") as cluster:
+        leader, *followers = roles(cluster)
+        writes = default_writes(leader, followers[0])
+        weaker = {
+            "acks=1": producer(leader, "one", acks=1),
+            "ack.level": producer(leader, "lowered", "ack.level", "quorum"),
+            "x-ack-level": publisher(leader, "lowered-queue", text("x-ack-level", "quorum")),
+        }
+        check_while_disks_hang(followers, writes | kafka_transaction(leader, "plain"), run_once(weaker))
+
+
+@test("slow", "faults", "default-acks")
+def each_option_lowers_only_its_own_writes():
+    with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s") as cluster:
+        leader, *followers = roles(cluster)
+        others = default_writes(leader, followers[0])
+        redis = {name: others.pop(name) for name in ("SET", "XADD to a topic", "outbox")}
+        for level in "quorum", "leader":
+            admin(leader, "config", "set", "kv.ack", level)
+            check_while_disks_hang(followers, others, redis)
+        admin(leader, "config", "set", "kv.ack", "auto")
+        admin(leader, "config", "set", "log.ack_level", "quorum")
+        check_while_disks_hang(followers, redis, others)
+        admin(leader, "config", "set", "log.ack_level", "auto")
+        admin(leader, "config", "set", "log.fsync", "never")
+        check_while_disks_hang(followers, {}, redis | others)
+
+
+@test("default-acks")
+def by_default_a_standalone_node_acknowledges_only_what_it_has_fsynced():
+    with Node(*ONE_PARTITION).start() as node:
+        writes = default_writes(node, node)
+        weaker = run_once({"acks=1": producer(node, "one", acks=1)})
+        check_while_disks_hang([node], writes | kafka_transaction(node, "plain"), weaker)
+        admin(node, "config", "set", "amqp.early_transient_confirm", "true")
+        early = {name: writes.pop(name) for name in list(writes) if name.endswith(("transient", "tx.commit"))}
+        admin(node, "config", "set", "kv.persistence", "none")
+        early |= {name: writes.pop(name) for name in ("SET", "XADD to a topic", "outbox")}
+        check_while_disks_hang([node], writes, run_once(early))
+
+
+@test("default-acks")
+def redis_persistence_parameters_select_the_ack_level_of_keys_only():
+    with Node(*ONE_PARTITION).start() as node:
+        c = Resp(node.ports["resp"])
+
+        def after(*pair):
+            assert c.call("CONFIG", "SET", *pair) == b"OK"
+            return b" ".join(c.call("CONFIG", "GET", name)[1] for name in ("kv.ack", "appendfsync")).decode()
+
+        assert after("save", "60 1") == "auto always"
+        assert after("save", "") == "leader everysec"
+        assert after("save", "60 1") == "auto always"
+        assert after("appendonly", "no") == "leader everysec"
+        assert after("appendonly", "yes") == "auto always"
+        assert after("save", "") == "auto always"
+        assert after("appendfsync", "always") == "synced always"
+        assert after("appendonly", "no") == "synced always"
+        assert after("kv.ack", "quorum") == after("appendfsync", "everysec") == "quorum everysec"
+        assert after("appendfsync", "always") == "synced always"
+        assert after("appendfsync", "everysec") == after("appendonly", "yes") == "leader everysec"
+        assert after("appendfsync", "no") == "none no"
+        others = run_once({"acks=all": producer(node, "plain"), "confirm": publisher(node, "q")})
+        check_while_disks_hang([node], others, {"SET": redis_writer(node, "SET", "k", "v")})
+
+
 @test("slow", "faults")
 def only_synced_writes_wait_for_the_followers_disks():
-    with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s", "--kv.ack=synced") as cluster:
+    options = "--cluster.replica_lag_max=60s", "--kv.ack=synced", "--amqp.early_transient_confirm=true"
+    with Cluster(3, *ONE_PARTITION, *options) as cluster:
         leader, *followers = roles(cluster)
         redis = Resp(leader.ports["resp"])
         admin(leader, "vhost", "add", "v")
@@ -184,11 +314,20 @@ def a_standalone_node_can_answer_acks_all_without_an_fsync():
         check_while_disks_hang([node], others, plain)
 
 
-@test("slow", "faults")
-def the_followers_recover_a_quorum_queue_without_its_leader():
-    with Cluster(3, *ONE_PARTITION) as cluster:
+RECOVERIES = {
+    "the_followers_recover_a_quorum_queue_without_its_leader": (
+        QUORUM_QUEUE,
+        ["--kv.ack=leader", "--log.ack_level=quorum"],
+    ),
+    "by_default_the_followers_recover_a_classic_queue_without_its_leader": (b"", []),
+}
+
+
+@test("slow", "faults", "default-acks", cases=RECOVERIES)
+def the_followers_recover_without_the_leader(arguments, options):
+    with Cluster(3, *ONE_PARTITION, *options) as cluster:
         leader, *followers = roles(cluster)
-        write = publisher(leader, "orders", QUORUM_QUEUE)
+        write = publisher(leader, "orders", arguments)
         for _ in range(20):
             write()
         for member in cluster.members:
@@ -203,7 +342,7 @@ def the_followers_recover_a_quorum_queue_without_its_leader():
         survivors = {str(node_id(member)) for member in followers}
         eventually(lambda: set(partitions(followers[0])[0]["insync"].split(",")) == survivors, timeout=90)
         cluster.learn()
-        publisher(followers[0], "orders", QUORUM_QUEUE)()
+        publisher(followers[0], "orders", arguments)()
         assert Amqp(followers[0].ports["amqp"]).declare("orders", passive=True)[1] == 21
 
 

@@ -540,3 +540,23 @@ Test(config, the_manual_describes_every_option_as_the_table_does)
     cr_assert_eq(items, config_option_count());
     mem_free(page);
 }
+
+static void expect_ack_levels(const char *text, int64_t of_keys, bool logs_synced)
+{
+    struct config *cfg = load(text);
+
+    cr_assert_eq(CONFIG_GET(cfg, kv_ack), of_keys, "%s", text);
+    cr_assert_eq(config_logs_ack_synced(cfg), logs_synced, "%s", text);
+    config_free(cfg);
+}
+
+Test(config, ack_levels_are_synced_unless_an_option_asks_for_less)
+{
+    expect_ack_levels("", CONFIG_ACK_SYNCED, true);
+    expect_ack_levels("kv: {ack: leader}", CONFIG_ACK_LEADER, true);
+    expect_ack_levels("kv: {persistence: none}", CONFIG_ACK_LEADER, true);
+    expect_ack_levels("kv: {ack: synced, persistence: none}", CONFIG_ACK_SYNCED, true);
+    expect_ack_levels("log: {ack_level: quorum}", CONFIG_ACK_SYNCED, false);
+    expect_ack_levels("log: {fsync: never}", CONFIG_ACK_LEADER, false);
+    expect_ack_levels("kv: {ack: synced}\nlog: {fsync: never, ack_level: synced}", CONFIG_ACK_SYNCED, true);
+}

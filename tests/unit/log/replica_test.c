@@ -214,6 +214,60 @@ Test(replica, with_fsync_always_a_commit_waits_for_both)
     rig_fini(&r);
 }
 
+static bool waits_beyond_hw(void (*add)(struct log_commit *c, struct log *l, int64_t end), struct log *l)
+{
+    struct log_commit c;
+    bool waits;
+
+    log_commit_init(&c, fake_worker(), on_done);
+    add(&c, l, log_hw(l));
+    waits = !log_commit_arm(&c);
+    log_commit_cancel(&c);
+    return waits;
+}
+
+Test(replica, a_log_has_the_ack_level_of_its_store_unless_it_selects_one)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_TOPIC, "p-0000/topic/t-0", 1);
+    log_set_replicated(l, true, 0);
+    rig_append(&r, l, 1, 10);
+    log_set_hw(l, 1);
+    cr_assert_not(waits_beyond_hw(log_commit_add, l));
+    log_store_set_acks_synced(r.s, true);
+    cr_assert(waits_beyond_hw(log_commit_add, l));
+    cr_assert_not(log_committed(l, 1));
+    log_set_ack_level(l, LOG_ACK_QUORUM);
+    cr_assert_not(waits_beyond_hw(log_commit_add, l));
+    log_store_set_acks_synced(r.s, false);
+    log_set_ack_level(l, LOG_ACK_SYNCED);
+    cr_assert(waits_beyond_hw(log_commit_add, l));
+    log_close(l);
+    rig_fini(&r);
+}
+
+Test(replica, in_a_main_log_only_coordinator_state_has_the_ack_level_of_the_store)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_MAIN, DIR, 1);
+    log_set_replicated(l, true, 0);
+    rig_append(&r, l, 1, 10);
+    log_set_hw(l, 1);
+    cr_assert_not(waits_beyond_hw(log_commit_add_state, l));
+    log_store_set_acks_synced(r.s, true);
+    cr_assert(waits_beyond_hw(log_commit_add_state, l));
+    cr_assert_not(waits_beyond_hw(log_commit_add, l));
+    cr_assert(log_committed(l, 1));
+    log_close(l);
+    rig_fini(&r);
+}
+
 Test(replica, lost_leadership_fails_what_waits_and_what_is_about_to)
 {
     struct rig r;
