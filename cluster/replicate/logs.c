@@ -163,7 +163,9 @@ static void follow_topic_settings(struct rlog *l)
 
     if (t == NULL)
         return;
-    log_set_ack_synced(l->log, topo_topic_acks_synced(t));
+    log_set_ack_level(l->log, topo_topic_acks_synced(t)   ? LOG_ACK_SYNCED
+                              : topo_topic_acks_quorum(t) ? LOG_ACK_QUORUM
+                                                          : LOG_ACK_DEFAULT);
     log_set_segment_bytes(l->log, topo_topic_segment_bytes(t));
 }
 

@@ -28,12 +28,11 @@ static bool needs_majority(const struct rlog *l)
 {
     struct repl_shard *r = l->part->r;
     const struct topo_topic *t = l->key.kind == LOG_TOPIC ? record_topic(r, l->key.id) : NULL;
-    struct slice kv_ack = topo_config(topology_view(r->o.topology), "kv.ack");
 
     if (synced_is_promised(l) || (t != NULL && topo_topic_acks_synced(t)))
         return true;
     /* Redis clients also write to the topics that back their streams. */
-    return l->key.kind != LOG_QUEUE && slice_eq(kv_ack, SLICE_LIT("synced"));
+    return l->key.kind != LOG_QUEUE && topo_kv_acks_synced(topology_view(r->o.topology));
 }
 
 static int64_t durable_of(const struct rpos *pos)

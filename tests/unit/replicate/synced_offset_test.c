@@ -97,7 +97,7 @@ Test(ack_synced, one_of_two_replicas_is_no_majority)
     sim_stop(&s, 2);
     sim_fence(&s, 2, false);
     await_synced(1, commit_one()); /* enough for a move between logs */
-    log_set_ack_synced(main_log(1), true);
+    log_set_ack_level(main_log(1), LOG_ACK_SYNCED);
     end = commit_one();
     assert_stays_unsynced(end);
     sim_start(&s, 2);

@@ -537,7 +537,7 @@ Test(waits, a_node_that_stops_waits_for_its_handovers)
     commit_one();
     sim_fence(&s, 3, false);
     cr_assert(SIM_WAIT(record().last_known == 0));
-    log_set_ack_synced(main_log(1), true);
+    log_set_ack_level(main_log(1), LOG_ACK_SYNCED);
     hang_disk(2); /* delays the handover, although node 2 has all records */
     replication_leave(s.node[1].r, HOUR_MS);
     cr_assert_eq(sim_leader(&s, 0), 2);
