@@ -196,6 +196,8 @@ void findings_add_to_doctor(struct server *s, json_t *out)
 
         if (f->kind == FINDING_NODE_DRAINED) /* clients do not notice it, so it is easily forgotten */
             f->level = LEVEL_WARN;
+        if (f->kind == FINDING_REDIS_FSYNC) /* a configuration matter, which fails no check */
+            f->level = LEVEL_WARN;
         if (f->level >= LEVEL_WARN &&
             !(is_only_of(f, topology_node_id(s->topology)) && has_problem(out, own, check)))
             add_with_summary(out, row_of(f, "check", check), f);

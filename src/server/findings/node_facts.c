@@ -2,6 +2,7 @@
  * because those may be the problem. */
 #include "base/clock.h"
 #include "io/tls.h"
+#include "log/fsync_waits.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "server/findings/private.h"
 #include "server/tiering/tiering.h"
@@ -54,8 +55,11 @@ json_t *node_facts(struct server *s)
                               (json_int_t)s->findings->cpu_percent, "corrupt_replicas",
                               (json_int_t)s->ops->corrupt_replicas(s), "transactions", open_transactions(s),
                               "blocked", blocked_topic_partitions(s), "evicts", resp_evicts_any_key(s->resp));
+    uint64_t wait_us = fsync_waits_typical_us(log_store_redis_waits(s->logs), clock_mono_us());
     struct buf failure = {0};
 
+    if (wait_us != 0 && CONFIG_GET(s->config, kv_ack) >= CONFIG_ACK_QUORUM)
+        json_object_set_new(facts, "redis_wait_ms", json_integer((json_int_t)(wait_us / 1000)));
     if (s->tls != NULL)
         tls_each_certificate(
             s->tls, note_certificate,

@@ -163,6 +163,28 @@ static void check_space(struct diagnosis *q, json_t *n)
         finding_add_figure(f, "has %lld MiB free, and log.disk_reserve is %lld MiB", left, reserve);
 }
 
+/* A write waits for the fsync under way and then for its own. The slow disk may be a follower's. */
+static void check_redis_waits(struct diagnosis *q)
+{
+    json_int_t wait_ms = 0;
+    json_t *n;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n)
+        wait_ms = MAX_OF(wait_ms, json_integer_value(node_fact(n, "redis_wait_ms")));
+    json_array_foreach (q->nodes, i, n) {
+        json_int_t fsync_ms = json_integer_value(node_fact(n, "fsync_ms"));
+
+        if (wait_ms != 0 && 2 * fsync_ms > wait_ms / 2)
+            finding_add_figure(
+                finding_add_node(q, n, FINDING_REDIS_FSYNC, LEVEL_NOTE,
+                                 "use a faster disk, or lower kv.ack: leader waits for no fsync, but a failure "
+                                 "can lose the latest writes; in a cluster, quorum still survives a failover",
+                                 "Redis writes spend most of their time waiting for the disk of {nodes}"),
+                "needs %lld ms for an fsync", (long long)fsync_ms);
+    }
+}
+
 void diagnose_disk(struct diagnosis *q)
 {
     uint32_t first;
@@ -171,6 +193,7 @@ void diagnose_disk(struct diagnosis *q)
 
     json_array_foreach (q->nodes, i, n)
         check_device(q, n);
+    check_redis_waits(q);
     first = q->count;
     json_array_foreach (q->nodes, i, n)
         if (!node_stats_flag(n, "disk_failed"))

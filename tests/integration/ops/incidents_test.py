@@ -150,6 +150,31 @@ def a_disk_is_slow():
             slow.disk.sync_ms = 0
 
 
+@test("default-acks")
+def redis_writes_wait_for_a_slow_disk():
+    def findings():
+        return [row for row in node.ctl("why", "disk", check=False) if row["code"] == "redis_waits_for_disk"]
+
+    with fault_cluster(1, loopback=True, independent=True, spare=0) as cluster:
+        shimmed(cluster)
+        node = cluster.members[0].start(wait="ready")
+        node.disk.sync_ms = 30
+        topic = Topic(brokers([node])).create({})
+        for _ in range(12):
+            topic.produce("record")
+        assert not findings()
+        redis = node.resp()
+
+        def write_and_look():
+            redis.call("INCR", "n")
+            return findings()
+
+        assert "kv.ack" in eventually(write_and_look)[0]["advice"]
+        assert "kv.ack" in text_of(node, "doctor")
+        node.ctl("config", "set", "kv.ack", "leader")
+        assert not findings()
+
+
 def set_option(cluster, name, value):
     for node in cluster.members:
         node.ctl("config", "set", name, value)
