@@ -175,9 +175,16 @@ static const char *set_query_limit(struct exec *x, struct slice value, bool appl
 
 static void get_appendfsync(struct exec *x, char *text, size_t size)
 {
-    static const char *const words[] = {"everysec", "always", "no"};
+    const struct config *cfg = config_of(x);
+    int64_t level = cfg == NULL ? CONFIG_ACK_LEADER : CONFIG_GET(cfg, kv_ack);
+    int64_t fsync = cfg == NULL ? CONFIG_FSYNC_INTERVAL : CONFIG_GET(cfg, log_fsync);
+    const char *word = "everysec";
 
-    snprintf(text, size, "%s", words[config_of(x) == NULL ? 0 : CONFIG_GET(config_of(x), log_fsync)]);
+    if (level == CONFIG_ACK_SYNCED || (level != CONFIG_ACK_NONE && fsync == CONFIG_FSYNC_ALWAYS))
+        word = "always";
+    else if (level == CONFIG_ACK_NONE || fsync == CONFIG_FSYNC_NEVER)
+        word = "no";
+    snprintf(text, size, "%s", word);
 }
 
 static void get_port(struct exec *x, char *text, size_t size)
@@ -624,19 +631,34 @@ static const char *set_busy(struct exec *x, struct slice value, bool apply)
     return set_number(x, "resp.busy_reply_threshold", value, "ms", 1, 3600000, apply);
 }
 
+static void forget_lowered_ack(struct resp_front *f);
+
+static bool may_change_durability(const struct session *s)
+{
+    return acl_restrictions(s) == 0 || acl_may_set_option(s, SLICE_LIT("log.fsync"));
+}
+
+/* Sets kv.ack, so topics and queues keep their ack level. */
 static const char *set_appendfsync(struct exec *x, struct slice value, bool apply)
 {
-    const char *word = slice_ieq(value, "everysec") ? "interval"
-                       : slice_ieq(value, "always") ? "always"
-                       : slice_ieq(value, "no")     ? "never"
-                                                    : NULL;
+    const char *level = slice_ieq(value, "everysec") ? "leader"
+                        : slice_ieq(value, "always") ? "synced"
+                        : slice_ieq(value, "no")     ? "none"
+                                                     : NULL;
 
-    if (word == NULL)
+    if (level == NULL)
         return "argument(s) must be one of the following: everysec, always, no";
-    if (acl_restrictions(x->s) != 0 && !acl_may_set_option(x->s, SLICE_LIT("log.fsync")))
-        return "it applies to topics and queues too: it needs the tag administrator, or a rule for "
+    if (!may_change_durability(x->s))
+        return "it applies to the writes of all users: it needs the tag administrator, or a rule for "
                "verb:config.set";
-    return apply ? set_option(x, "log.fsync", word) : NULL;
+    if (!apply)
+        return NULL;
+    /* GET reports everysec at ack level quorum, and setting that value again must not lower the level. */
+    if (config_of(x) != NULL && CONFIG_GET(config_of(x), kv_ack) == CONFIG_ACK_QUORUM &&
+        !slice_ieq(value, "always"))
+        return NULL;
+    forget_lowered_ack(x->w->front);
+    return set_option(x, "kv.ack", level);
 }
 
 static void get_loglevel(struct exec *x, char *text, size_t size)
@@ -688,7 +710,13 @@ struct parameters {
     uint64_t version;                   /* atomic */
     char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
     char *first[ARRAY_LEN(parameters)]; /* owned: the defaults of those in resp.parameters; NULL for others */
+    const struct parameter *lowered_ack; /* atomic, borrowed: the one that changed kv.ack from auto, or NULL */
 };
+
+static void forget_lowered_ack(struct resp_front *f)
+{
+    __atomic_store_n(&f->parameters->lowered_ack, NULL, __ATOMIC_RELAXED);
+}
 
 struct parameters *parameters_new(void)
 {
@@ -784,12 +812,51 @@ static const char *check_taken(const struct parameter *p, struct slice value)
                                             : "argument(s) must be one of the values that Redis accepts";
 }
 
+static bool client_enabled_aof(struct parameters *all)
+{
+    size_t index = (size_t)(parameter_find(SLICE_LIT("appendonly")) - parameters);
+    bool enabled;
+
+    mutex_lock(&all->mutex);
+    enabled = all->taken[index] != NULL && slice_ieq(slice_str(all->taken[index]), "yes");
+    mutex_unlock(&all->mutex);
+    return enabled;
+}
+
+/* A client that turns persistence off does not want to wait for the disk. That lowers only the default of kv.ack,
+ * and turning the same parameter on again, as after a bulk load, restores it. */
+static const char *follow_persistence(struct exec *x, const struct parameter *p, struct slice value)
+{
+    struct parameters *all = x->w->front->parameters;
+    bool is_save = strcmp(p->name, "save") == 0;
+    int64_t setting;
+
+    if (x->s == NULL || config_of(x) == NULL || (!is_save && strcmp(p->name, "appendonly") != 0))
+        return NULL;
+    if (!may_change_durability(x->s))
+        return NULL;
+    setting = CONFIG_GET(config_of(x), kv_ack_setting);
+    /* Without a command, a failed CONFIG SET is restoring the previous value. */
+    if (x->cmd != NULL && (is_save ? value.len == 0 && !client_enabled_aof(all) : slice_ieq(value, "no"))) {
+        if (setting != CONFIG_ACK_AUTO || CONFIG_GET(config_of(x), kv_ack) != CONFIG_ACK_SYNCED)
+            return NULL;
+        __atomic_store_n(&all->lowered_ack, p, __ATOMIC_RELAXED);
+        return set_option(x, "kv.ack", "leader");
+    }
+    if (__atomic_load_n(&all->lowered_ack, __ATOMIC_RELAXED) != p)
+        return NULL;
+    forget_lowered_ack(x->w->front);
+    return setting == CONFIG_ACK_LEADER ? set_option(x, "kv.ack", "auto") : NULL;
+}
+
 static const char *set_taken(struct exec *x, const struct parameter *p, struct slice value, bool apply)
 {
     struct parameters *all = x->w->front->parameters;
     const char *wrong = check_taken(p, value);
     char **at = &all->taken[p - parameters];
 
+    if (wrong == NULL && apply)
+        wrong = follow_persistence(x, p, value);
     if (wrong != NULL || !apply)
         return wrong;
     mutex_lock(&all->mutex);

@@ -12,7 +12,8 @@ bool redis_conf_knows(const char *name)
 {
     return text_matches(
                name,
-               "include user aclfile requirepass protected-mode port bind unixsocket dir appendfsync") ||
+               "include user aclfile requirepass protected-mode port bind unixsocket dir appendfsync "
+               "appendonly save") ||
            mapping_find(table, name) != NULL;
 }
 
@@ -181,16 +182,34 @@ static void convert_access(struct conversion *c)
     listener_access_set(c, "resp", "anonymous", "local");
 }
 
+/* Returns the setting with which the user accepts the loss of recent writes, or NULL. */
+static const struct setting *find_weak_persistence(struct conversion *c, const struct setting *fsync)
+{
+    const struct setting *aof = setting_take(c, ORIGIN_REDIS, "appendonly");
+    const struct setting *save = setting_take(c, ORIGIN_REDIS, "save");
+    const char *reason = "every write is persisted; kv.persistence none turns that off";
+
+    if (aof != NULL)
+        conversion_report(c, SEVERITY_IGNORED, aof, reason);
+    if (save != NULL)
+        conversion_report(c, SEVERITY_IGNORED, save, reason);
+    if (fsync != NULL)
+        return text_matches(fsync->value, "everysec no") ? fsync : NULL;
+    if (aof != NULL)
+        return text_matches(aof->value, "no") ? aof : NULL;
+    return save != NULL && save->value[0] == '\0' ? save : NULL;
+}
+
 static void convert_storage(struct conversion *c)
 {
-    const char *policy = take_word(c, "appendfsync", "always everysec no", "everysec");
+    const char *policy = take_word(c, "appendfsync", "always everysec no", "");
     const struct setting *fsync = setting_take(c, ORIGIN_REDIS, "appendfsync");
+    const struct setting *weak = find_weak_persistence(c, fsync);
 
     if (text_matches(policy, "always"))
-        conversion_set(c, fsync, "log.fsync", "always");
-    else if (text_matches(policy, "no"))
-        conversion_report(c, SEVERITY_IGNORED, fsync,
-                          "log.fsync also applies to queues and topics, so it is not lowered");
+        conversion_set(c, fsync, "kv.ack", "synced");
+    else if (weak != NULL)
+        conversion_set(c, weak, "kv.ack", "leader");
     conversion_note_data_dir(c, ORIGIN_REDIS);
 }
 

@@ -360,6 +360,9 @@ def a_restricted_default_user_monitors_but_does_not_change_durability():
         client.call("ACL", "SETUSER", "default", "-flushall")
         assert client.call("GOMSG", "check", "ready")
         assert "verb:config.set" in refusal(client.call, "CONFIG", "SET", "appendfsync", "no")
+        admin("config set kv.ack auto")
+        client.call("CONFIG", "SET", "appendonly", "no")
+        assert client.call("CONFIG", "GET", "appendfsync")[1] == b"always"
         admin("acl add default run verb:config.set")
         assert client.call("CONFIG", "SET", "appendfsync", "no") == b"OK"
 

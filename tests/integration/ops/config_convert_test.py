@@ -87,7 +87,7 @@ def several_files_in_any_encoding():
             "resp.listen": ["127.0.0.1:7000"],
             "resp.parameters": "hash-max-ziplist-entries 64",
             "kv.maxmemory": "2000000",
-            "log.fsync": "always",
+            "kv.ack": "synced",
             "kafka.listen": [":9092"],
             "kafka.num_partitions": "1",
             "log.retention": "60000ms",
@@ -100,6 +100,25 @@ def several_files_in_any_encoding():
             assert [(u["name"], u["password"]) for u in json.loads(r.files[file])["users"]] == [user]
         assert json.loads(r.files["gomsg-rabbitmq.json"])["first_start_only"] is True
         assert ("0:9", "ignored", "hz") in r.findings
+
+
+@test
+def only_explicit_persistence_settings_lower_the_ack_level():
+    levels = {
+        "port 7000": None,
+        "appendonly yes": None,
+        "save 60 1": None,
+        'appendonly yes\nsave ""': None,
+        'save ""\nsave 60 1': None,
+        'save ""': "leader",
+        "appendonly no": "leader",
+        "appendonly yes\nappendfsync everysec": "leader",
+        "appendfsync no": "leader",
+        'appendfsync always\nappendonly no\nsave ""': "synced",
+    }
+    for text, level in levels.items():
+        r = convert("port 7000\n" + text)
+        assert r.code == 0 and r.options.get("kv.ack") == level and "log.fsync" not in r.options, (text, r)
 
 
 @test
