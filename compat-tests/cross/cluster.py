@@ -136,7 +136,6 @@ def cluster_clients_go_on_without_a_node(_):
 @test
 def a_cluster_client_writes_while_partitions_are_added(_):
     with Cluster() as cluster:
-        cluster.admin("config", "set", "kv.ack", "quorum")
         r, keys, rounds = cluster.redis(1), ["k%d" % i for i in range(200)], []
 
         def add_to_all():

@@ -525,12 +525,18 @@ def torn_tail(r):
     round all the same, what is torn below its mark is damage, and that copy is fetched anew."""
     expect_errors(*CORRUPTION_ERRORS)
     node = r.leader()
-    node.ctl("config", "set", "log.fsync", "never")
+    other = r.others(node)[0]
+    before = {name: r.cluster.config.get(name, default) for name, default in (("log.fsync", "interval"), ("kv.ack", "auto"))}
+    if before["kv.ack"] in ("auto", "synced"):
+        other.ctl("config", "set", "kv.ack", "quorum")
+    other.ctl("config", "set", "log.fsync", "never")
     r.sleep(1.5)  # the round that was due already is over
     ends = {p: len(read_segment(p)) for p in segments(node)}
     r.sleep(1.5)
     # at least 20 batches more than then: tearing off a few hundred bytes touches nothing older
     kill_tear_restart(r, node, lambda p: len(read_segment(p)) > ends.get(p, 0) + 20)
+    for name, value in before.items():
+        other.ctl("config", "set", name, value)
 
 
 @fault("15", "damage of what was synced, in one replica", short=False)

@@ -81,7 +81,8 @@ def power_of_one(r) -> None:
 
 
 ALWAYS = {"prepare": mortal_disks, "config": {"log.fsync": "always"}, "timeout": 3}
-SELDOM = {"prepare": mortal_disks, "config": {"log.fsync_interval": "2s"}}
+QUORUM = {"kv.ack": "quorum", "log.ack_level": "quorum"}
+SELDOM = {"prepare": mortal_disks, "config": {**QUORUM, "log.fsync_interval": "2s"}}
 
 
 @proven_fault("4b", "power cut of all nodes, log.fsync: always", net=True, **ALWAYS)
@@ -92,7 +93,12 @@ def power_of_all(r) -> None:
     r.goes_on("power is back for all", limit=15)
 
 
-@proven_fault("4c", "power cut of all nodes loses one interval at most", net=True, **SELDOM)
+@proven_fault("4d", "power cut of all nodes, default settings", net=True, prepare=mortal_disks, timeout=3)
+def power_of_all_by_default(r) -> None:
+    power_of_all(r)
+
+
+@proven_fault("4c", "at quorum, a power cut of all nodes loses one interval at most", net=True, **SELDOM)
 def power_of_all_between_syncs(r) -> None:
     """The load's checkers allow no loss, so it ends first; numbered writes of this fault's own go on to the cut."""
     nodes, acknowledged = r.others(), []

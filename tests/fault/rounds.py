@@ -26,7 +26,6 @@ from node import BUILD, PATIENCE, UNREACHABLE, WaitTimeout, eventually
 from rig import fault_cluster
 
 CONFIG = {
-    "kv.ack": "quorum",
     "cluster.replace_after": "5s",  # so that an emptied node's copies come back while we watch
     "log.segment_bytes": "16MiB",
 }
@@ -44,7 +43,8 @@ class Judge:
     # ---- clusters -------------------------------------------------------------------------------------------------------------
     def fresh(self, nodes, own):
         self.drop()
-        self.cluster = fault_cluster(nodes, config={**CONFIG, **own.config, **self.options.config}, loopback=True if self.options.loopback else None, keep=self.options.keep, spare=1,
+        of_release = {"kv.ack": "quorum"} if own.release else {}  # earlier releases acknowledge at leader by default
+        self.cluster = fault_cluster(nodes, config={**CONFIG, **of_release, **own.config, **self.options.config}, loopback=True if self.options.loopback else None, keep=self.options.keep, spare=1,
                                independent=self.options.alone)
         self.cluster.replaced = False
         self.nodes = nodes
@@ -97,7 +97,7 @@ class Judge:
             protocols = self.options.protocols.split(",")
             endpoints = {p: [(n.host, n.ports[p]) for n in self.cluster.nodes.values()] for p in ("resp", "kafka", "amqp")}
             load = Load(endpoints, history, seed=seed, lanes=self.options.lanes, name="f%d" % self.count, protocols=protocols, timeout=own.timeout,
-                        wait=self.cluster.config["kv.ack"] != "quorum")
+                        wait=self.cluster.config.get("kv.ack") in ("none", "leader"))
             load.setup()
             load.start()
             try:

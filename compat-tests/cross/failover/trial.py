@@ -84,25 +84,13 @@ class Tools(Packages):
 
 
 class Cluster(DevCluster):
-    """Three nodes of gomsgctl dev, at level quorum. A step of the trial is a method: it hurts and heals, and says what it did."""
+    """Three nodes of gomsgctl dev, with default settings. A step of the trial is a method: it hurts and heals, and says what it did."""
 
     steps = ("kill", "restart", "pause", "transfer", "drain")
 
     def __init__(self, build, rng):
         super().__init__(os.path.join(build, "gomsgctl"))
         self.rng, self.killed = rng, None
-
-    def __enter__(self):
-        super().__enter__()
-        try:
-            for node in (1, 2, 3):
-                self.on(node, "config", "set", "kv.ack", "quorum", check=True)
-            with open(os.path.join(self.root, "c", "gomsg.yaml"), "a") as f:
-                f.write("kv:\n  ack: quorum\n")
-        except BaseException:
-            self.__exit__()
-            raise
-        return self
 
     def on(self, node, *args, check=False):
         r = subprocess.run([self.ctl, "-d", os.path.join(self.root, "c", "n%d" % node, "data"), *args], capture_output=True, text=True, timeout=90)
