@@ -9,6 +9,7 @@ libpartition_a_SOURCES += \
 	%D%/standby.h
 libpartition_a_SOURCES += %D%/erase.h %D%/former_lease.h
 libpartition_a_SOURCES += %D%/pause.c %D%/pause.h %D%/pause_reasons.def
+libpartition_a_SOURCES += %D%/purpose.c %D%/purpose.h %D%/purposes.def
 libpartition_a_SOURCES += %D%/replica_reads.c %D%/replica_reads.h
 libpartition_a_SOURCES += %D%/pending_writes.c %D%/pending_writes.h
 libpartition_a_SOURCES += %D%/placement_marker.c %D%/placement_marker.h
