@@ -4,6 +4,7 @@
 #include "base/diag.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"
+#include "partition/purpose.h"
 
 #define RETRY_US (UINT64_C(5) * 1000000)
 #define NODE_STUB_BYTES (UINT64_C(16) << 20) /* of all main logs, before snapshots remove them */
@@ -221,7 +222,7 @@ static void apply_option(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
 
     partition_lock_no_keys(p);
     /* A suspended script's changes are in memory: only a switch to cache mode does not depend on them. */
-    if (partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN) {
+    if (partition_may(p, TO_MAINTAIN)) {
         if (!keys_are_reserved(p))
             cache_reconcile(p);
         else if (is_wanted(p->ps) && !ALOADX(&c->on))
