@@ -5,6 +5,7 @@
 #include "base/scratch_file.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"
+#include "partition/purpose.h"
 #include "partition/suspend_with_locked_keys.h"
 
 /* ---- writing and reading an image ---- */
@@ -208,8 +209,7 @@ int cache_persist(struct partition *p)
     int err = ERR_NOT_LEADER;
 
     partition_enter_background(p, 0, &g);
-    if (partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN &&
-        ALOADX(&p->cache.on)) {
+    if (partition_may(p, TO_MAINTAIN) && ALOADX(&p->cache.on)) {
         reservation_suspend(&keys, &g, 1);
         err = build_reset(p, &reset);
         reservation_end(&keys);
