@@ -2,6 +2,7 @@
 
 #include "kv/change_hook.h"
 #include "partition/private.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 
 #define MARKER_KEY SLICE_LIT("key-placement") /* be64 version; absent means 0 */
@@ -61,7 +62,7 @@ void placement_marker_maintain(struct partition *p)
         memcmp(&now, &p->checked_placement, sizeof(now)) == 0)
         return;
     partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    if (partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN)
+    if (partition_may(p, TO_MAINTAIN))
         err = placement_marker_update(&g);
     if (partition_leave(&g) == 0 && err == 0)
         p->checked_placement = now;
