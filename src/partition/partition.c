@@ -14,6 +14,7 @@
 #include "kv/change_hook.h"
 #include "partition/memory_accounting.h"
 #include "partition/private.h"
+#include "partition/purpose.h"
 #include "partition/slot_routing.h"
 #include "partition/usage.h"
 
@@ -720,7 +721,7 @@ int partitions_reload(struct partitions *ps) NO_THREAD_SAFETY_ANALYSIS /* partit
         struct partition *p = &ps->all[i];
 
         partition_lock_background(p);
-        if (partition_state(p) == PARTITION_OPEN && partition_role(p) == PARTITION_LEADER) {
+        if (partition_may(p, TO_MAINTAIN)) {
             p->recovered_end = -1; /* as in run_rebuild */
             err = rebuild(p);
             note_time(p);
