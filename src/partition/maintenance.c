@@ -12,6 +12,7 @@
 #include "base/thread.h"
 #include "partition/placement_marker.h"
 #include "partition/private.h"
+#include "partition/purpose.h"
 #include "partition/replica_reads.h"
 
 #define TICK_MS 20
@@ -59,7 +60,7 @@ static bool expire(struct partition *p, bool waits)
     bool more;
 
     do {
-        more = partition_state(p) == PARTITION_OPEN && partition_role(p) == PARTITION_LEADER && expire_hold(p, waits);
+        more = partition_may(p, TO_MAINTAIN) && expire_hold(p, waits);
     } while (more && clock_mono_us() - begun < EXPIRE_US && !ALOAD(&p->ps->stopping));
     return more;
 }
@@ -186,7 +187,7 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
             *ret_behind = expire(p, false) || *ret_behind;
             swept_us += clock_mono_us() - begun;
         }
-        if (partition_role(p) == PARTITION_LEADER && partitions_lease_ok(ps)) { /* without a lease nobody's use of a queue is known here */
+        if (partition_may(p, TO_WRITE)) { /* without a lease nobody's use of a queue is known here */
             placement_marker_maintain(p);
             partition_queues_tick(&p->queues, now_ms);
             /* Readers that blocked on the follower may have received entries while it opened. */
