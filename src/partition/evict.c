@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "partition/memory_accounting.h"
 #include "partition/private.h"
+#include "partition/purpose.h"
 
 enum {
     SAMPLE_KEYS = 64,   /* keys sampled for the threshold */
@@ -25,9 +26,7 @@ enum {
 /* Returns the number of evictable keys. */
 static uint64_t candidates(const struct partition *p, enum kv_policy policy)
 {
-    if (policy == KV_NOEVICTION || partition_state(p) != PARTITION_OPEN)
-        return 0;
-    if (partition_role(p) != PARTITION_LEADER)
+    if (policy == KV_NOEVICTION || !partition_may(p, TO_MAINTAIN))
         return 0;
     return kv_policy_spares(policy) ? ALOADX(&p->expires) : ALOADX(&p->keys);
 }
