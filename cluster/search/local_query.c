@@ -11,6 +11,7 @@
 #include "io/blocking.h"
 #include "kv/change_hook.h"
 #include "partition/pause.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "search/execute.h"
 
@@ -52,13 +53,11 @@ static int enter_as_client(struct local_query *q, uint32_t index, bool writes)
     return err;
 }
 
-static bool serves(struct local_query *q, uint32_t index, bool has_lease)
+static bool serves(struct local_query *q, uint32_t index)
 {
-    const struct partition *p = partition_at(q, index);
     int err;
 
-    if (has_lease && partition_state(p) == PARTITION_OPEN && partition_role(p) == PARTITION_LEADER &&
-        (partition_pauses(p) & (PAUSED_MODE_CHANGE | PAUSED_SPLIT_SWITCH)) == 0)
+    if (partition_may(partition_at(q, index), TO_SEARCH))
         return true;
     err = enter_as_client(q, index, false);
     if (err == 0)
@@ -68,10 +67,8 @@ static bool serves(struct local_query *q, uint32_t index, bool has_lease)
 
 static bool serves_all(struct local_query *q, struct search_layout layout)
 {
-    bool has_lease = partitions_lease_ok(q->service->o.partitions);
-
     for (uint32_t i = 0; i < q->count; i++)
-        if (q->all[i].is_covered && !serves(q, i, has_lease))
+        if (q->all[i].is_covered && !serves(q, i))
             return false;
     if (layout.fingerprint == q->fingerprint && search_layout_is_current(q->service, layout))
         return true;
