@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "cluster/rpc/leader_call.h"
+#include "partition/purpose.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/auto_delete_grace_period.h"
 
@@ -102,8 +103,7 @@ static int take_queue(const struct handoff *h, uint64_t id)
     int err = ERR_AGAIN;
 
     partition_enter_background(partitions_get(f->o.partitions, h->partition), PARTITION_NO_KEYS, &g);
-    if (partition_state(g.p) == PARTITION_OPEN && partition_role(g.p) == PARTITION_LEADER &&
-        partition_epoch(g.p) - 1 == h->epoch)
+    if (partition_may(g.p, TO_MAINTAIN) && partition_epoch(g.p) - 1 == h->epoch)
         err = amqp_queue_open_in(v, partition_queues(g.p), id, clock_wall_ms(), &q);
     if (err == 0)
         queue_take_handoff(q, (int64_t)(clock_mono_us() / 1000));
