@@ -8,6 +8,7 @@
 #include "cluster/bus/shards.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "metrics/metrics.h"
+#include "partition/purpose.h"
 #include "protocols/amqp/streams/stream_private.h"
 #include "stream/producers.h"
 
@@ -337,7 +338,7 @@ static int find_stream(struct stream_job *j)
     j->place = stream_place_of(f->o.partitions, t, be32_get(j->in.data + 8));
     j->place.topic.data = memcpy(j->topic, t->name.data, t->name.len);
     p = partitions_get(f->o.partitions, j->place.partition);
-    if (partition_role(p) != PARTITION_LEADER || !partitions_lease_ok(f->o.partitions))
+    if (!partition_may(p, TO_SERVE_TOPICS))
         return ERR_NOT_LEADER;
     j->enough = j->type != BUS_STREAM_APPEND || has_enough_replicas(v, t, p);
     j->flush_messages = topo_topic_flush_messages(t);
