@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "io/periodic.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/streams/stream_private.h"
@@ -25,7 +26,7 @@ static struct stream *open_if_leader(const struct amqp_front *f, const struct st
 {
     struct stream *s = NULL;
 
-    if (partition_role_for_reads(partitions_get(f->o.partitions, place->partition)) == PARTITION_LEADER)
+    if (partition_may(partitions_get(f->o.partitions, place->partition), TO_MEASURE_TOPICS))
         (void)stream_open(f->o.streams, place, &s);
     return s;
 }
