@@ -5,6 +5,7 @@
  * serves admin requests, whichever is reported as the controller.
  *
  * What the topology says can be older than what this node plays (partition_role): redirects go by the topology, refusals by the role. */
+#include "partition/purpose.h"
 #include "protocols/kafka/listeners.h"
 
 #include "base/err.h"
@@ -175,9 +176,7 @@ int16_t kafka_leader_code(const struct kafka_session *s, uint32_t partition)
 {
     if (GM_UNLIKELY(leads_standby(s, partition)))
         return 0;
-    if (partition_role(partition_of(s, partition)) != PARTITION_LEADER)
-        return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
-    return partitions_lease_ok(s->front->options.partitions) ? 0 : KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
+    return partition_may(partition_of(s, partition), TO_SERVE_TOPICS) ? 0 : KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
 }
 
 int kafka_wait_handover(struct kafka_session *s, uint32_t partition)
