@@ -1,5 +1,6 @@
 /* Expires group state on a background thread: offsets of deleted topics, expired offsets (KIP-211, KIP-496),
  * empty groups without offsets, and share group state of deleted topics. */
+#include "partition/purpose.h"
 #include "protocols/kafka/session.h"
 
 #include "base/check.h"
@@ -104,7 +105,7 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic)
         if (partition_state(p) != PARTITION_OPEN)
             continue;
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
-        if (partition_role(p) == PARTITION_LEADER) { /* only the coordinator expires state */
+        if (partition_may(p, TO_MAINTAIN)) { /* only the coordinator expires state */
             x.view = topology_pin(f->options.topology);
             share_forget_topics(&g.kv, topic_is_gone, &x);
             topology_unpin(f->options.topology);
@@ -113,7 +114,7 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic)
             (void)partition_leave(&g);
             continue;
         }
-        if (partition_role(p) == PARTITION_LEADER) {
+        if (partition_may(p, TO_MAINTAIN)) {
             kafka_groups_load_all(f, &g, i, clock_mono_us() / 1000);
             groups_each(&x.part->groups, sweep_group, &x);
         }
