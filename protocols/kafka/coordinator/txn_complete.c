@@ -1,6 +1,7 @@
 /* Completes transactions: commits the decision, commits a marker in every target, then records the
  * completion. Also the coordinator's periodic work: it aborts timed-out transactions and resumes completions
  * that failed or that the previous coordinator started. */
+#include "partition/purpose.h"
 #include "protocols/kafka/coordinator/txn.h"
 
 #include "base/diag.h"
@@ -230,7 +231,7 @@ void kafka_txns_forget(struct kafka_front *f)
                 break;
             partition_enter_background(p, PARTITION_NO_KEYS, &g);
             cursor = 0;
-            if (partition_role(p) == PARTITION_LEADER) {
+            if (partition_may(p, TO_MAINTAIN)) {
                 (void)txn_offsets_expire(&g.kv, from, g.fx.now_ms - MARKERS_KEPT_MS);
                 cursor = txn_expire_ids(&g.kv, from, max_idle_ms(f));
             }
