@@ -8,17 +8,12 @@
 #include "base/memory_budget.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "protocols/kafka/coordinator/streams_topology.h"
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/stream.h"
-
-static bool is_served_here(const struct kafka_front *f, struct partition *p)
-{
-    return partition_state(p) == PARTITION_OPEN && partition_role_for_reads(p) >= PARTITION_LEADER &&
-           partitions_lease_ok(f->options.partitions);
-}
 
 /* ---- groups ---- */
 
@@ -185,7 +180,7 @@ static void select_ids(struct kafka_front *f, struct partition *p, struct select
         return;
     }
     partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    if (is_served_here(f, p)) {
+    if (partition_may(p, TO_REPORT_GROUPS)) {
         kafka_groups_load_all(f, &g, index, now_ms);
         groups_each(&f->parts[index].groups, note_id, s);
     }
@@ -202,13 +197,14 @@ static bool put_partition(struct kafka_front *f, uint32_t index, struct selectio
     struct buf sorted = {0};
     const struct slice *id;
 
-    if (!is_served_here(f, p))
+    if (!partition_may(p, TO_REPORT_GROUPS))
         return true;
     select_ids(f, p, &s, now_ms);
     left = sort_ids(&s.ids, &sorted);
     partition_enter_background(p, PARTITION_NO_KEYS, &g);
     buf_put_uvarint(out, index);
-    for (id = (const void *)sorted.data; left != 0 && out->len <= s.end_max && is_served_here(f, p); left--) {
+    for (id = (const void *)sorted.data;
+         left != 0 && out->len <= s.end_max && partition_may(p, TO_REPORT_GROUPS); left--) {
         const struct group *group = kafka_group_at(f, &g, *id++, now_ms);
 
         /* Kafka also omits a group that was looked up but never joined. */
@@ -221,7 +217,7 @@ static bool put_partition(struct kafka_front *f, uint32_t index, struct selectio
         }
     }
     buf_put_u8(out, 0);
-    if (!is_served_here(f, p) || (left != 0 && out->len <= s.end_max)) {
+    if (!partition_may(p, TO_REPORT_GROUPS) || (left != 0 && out->len <= s.end_max)) {
         out->len = before;
         left = 0;
     } else if (left != 0) {
@@ -274,7 +270,7 @@ static struct stream *open_stream(struct kafka_front *f, const struct share_key 
     struct stream *st = NULL;
     bool exists;
 
-    if (!is_served_here(f, partitions_get(f->options.partitions, partition)))
+    if (!partition_may(partitions_get(f->options.partitions, partition), TO_REPORT_GROUPS))
         return NULL;
     t = topo_topic_find(topology_pin(f->options.topology), k->topic);
     exists = t != NULL && t->id == k->topic_id && k->index < t->partitions;
@@ -294,7 +290,7 @@ static void put_share_position(struct kafka_front *f, const struct share_key *k,
 
     if (k->group.len != 0) {
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
-        known = is_served_here(f, p) && share_state_load(&g.kv, k, &state) == 0;
+        known = partition_may(p, TO_REPORT_GROUPS) && share_state_load(&g.kv, k, &state) == 0;
         if (known)
             share_follow_stream(&state, st);
         (void)partition_leave(&g);
