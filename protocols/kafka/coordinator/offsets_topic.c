@@ -9,6 +9,7 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/topic_place.h"
+#include "partition/purpose.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/coordinator/offsets_topic_diff.h"
 #include "protocols/kafka/coordinator/offsets_topic_records.h"
@@ -109,20 +110,15 @@ static void stop_mirror(struct mirror *m, struct partition *p)
     m->loaded = 0;
 }
 
-static bool is_leader(struct partition *p, int32_t epoch)
-{
-    return partition_state(p) == PARTITION_OPEN && partition_role(p) == PARTITION_LEADER &&
-           partition_epoch(p) == epoch;
-}
-
 /* Runs `fn` under the partition's lock, unless the leadership has ended. */
 static int run_locked(struct step *s, int (*fn)(struct step *s, struct partition_guard *g))
 {
+    struct partition_token token = {s->partition, TO_MAINTAIN, s->mirror->epoch};
     struct partition_guard g;
     int err, left;
 
     partition_enter_background(s->partition, PARTITION_NO_KEYS, &g);
-    err = is_leader(s->partition, s->mirror->epoch) ? fn(s, &g) : ERR_NOT_LEADER;
+    err = partition_token_holds(token) ? fn(s, &g) : ERR_NOT_LEADER;
     left = kafka_group_leave(s->front, &g, partition_index(s->partition), NULL);
     return err != 0 ? err : left;
 }
@@ -286,8 +282,8 @@ static void update_partition(struct kafka_front *f, uint32_t partition)
     struct mirror *m = &f->offsets_topic->mirrors[partition];
     struct step s = {f, m, partitions_get(f->options.partitions, partition), NULL};
     struct stream_place place = find_place(f, partition);
-    bool writes = place.topic_id != 0 && is_leader(s.partition, place.epoch) &&
-                  partitions_lease_ok(f->options.partitions) &&
+    bool writes = place.topic_id != 0 &&
+                  partition_token_holds((struct partition_token){s.partition, TO_WRITE, place.epoch}) &&
                   log_store_engine_may_grow(f->options.logs, ENGINE_TOPICS);
     int err;
 
