@@ -1,4 +1,5 @@
 /* What happens by itself on a background thread: the producers' snapshots, retention and forgotten groups. */
+#include "partition/purpose.h"
 #include "protocols/kafka/coordinator/txn.h"
 
 #include "base/check.h"
@@ -98,7 +99,7 @@ static void retain_topic(struct kafka_front *f, const struct kept_topic *k, int6
         struct stream *st;
         unsigned gone;
 
-        if (partition_role(partitions_get(f->options.partitions, place.partition)) != PARTITION_LEADER)
+        if (!partition_may(partitions_get(f->options.partitions, place.partition), TO_RETAIN))
             continue; /* followers follow their leader's start */
         st = stream_find(f->options.streams, k->id, i);
         if (st == NULL && stream_open(f->options.streams, &place, &st) != 0)
