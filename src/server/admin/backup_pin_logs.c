@@ -20,6 +20,7 @@
 #include "cluster/topology/state.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "partition/backup_pause.h"
+#include "partition/purpose.h"
 
 enum { TAKE_TRIES = 16, COMMIT_MS = 10000, COMMIT_POLL_US = 2000, HANDOVER_MS = 3000, RENEW_MS = 10000 };
 
@@ -228,8 +229,7 @@ static int check_leading(const struct backup_point *c, struct buf *why)
             buf_printf(why, "partition %u has failed: %s", c->led[i], err_text(partition_error(p)));
             return partition_error(p);
         }
-        if (partition_role(p) < PARTITION_LEADER || partition_epoch(p) != c->epochs[c->led[i]] ||
-            !partitions_lease_ok(ps)) {
+        if (!partition_token_holds((struct partition_token){p, TO_BACK_UP, c->epochs[c->led[i]]})) {
             buf_printf(why, "the leader of partition %u is changing", c->led[i]);
             return ERR_NOT_LEADER;
         }
