@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "kv/bloom.h"
 #include "kv/json.h"
+#include "partition/purpose.h"
 #include "partition/slot_split.h"
 #include "partition/standby.h"
 #include "partition/suspend_with_locked_keys.h"
@@ -108,7 +109,7 @@ static bool enter(struct browser *l, struct server *s)
         !partition_enter_within(l->partition, l->db, SCRIPT_WAIT_MS, &l->guard))
         return false;
     l->guard.kv.uses = KV_USES_UNTOLD;
-    if (partition_role_for_reads(l->partition) == PARTITION_LEADER && partitions_lease_ok(s->partitions))
+    if (partition_may(l->partition, TO_BROWSE))
         return true;
     (void)partition_leave(&l->guard);
     return false;
