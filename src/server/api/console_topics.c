@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_place.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/api/console.h"
@@ -34,7 +35,7 @@ static int open_if_leader(struct server *s, struct slice name, uint64_t index, s
     place.topic = name;
     if (!exists)
         return ERR_NOT_FOUND;
-    if (partition_role_for_reads(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
+    if (!partition_may(partitions_get(s->partitions, place.partition), TO_MEASURE_TOPICS))
         return ERR_NOT_LEADER;
     err = kafka_open_for_report(s->streams, &place, ret);
     if (err == 0 && partitions_are_standby(s->partitions))
