@@ -22,6 +22,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/slot_map.h"
 #include "metrics/metrics.h"
+#include "partition/purpose.h"
 #include "server/internal.h"
 
 enum { BACKLOG_MAX = 8 << 20, BATCH_BYTES = 256 << 10, RETRY_MS = 200, PIPE_WAIT_MS = 20 };
@@ -128,13 +129,13 @@ static int open_stream(struct server *s, struct stream **ret)
     uint32_t count = t == NULL ? 0 : t->partitions;
 
     topology_unpin(s->topology);
-    for (; place.index < count && partitions_lease_ok(s->partitions); place.index++) {
+    for (; place.index < count; place.index++) {
         struct partition *p;
 
         place.partition = topo_topic_home_by_name(s->topology, AUDIT_TOPIC, place.index);
         p = partitions_get(s->partitions, place.partition);
         place.epoch = partition_epoch(p);
-        if (partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN)
+        if (partition_may(p, TO_WRITE))
             return stream_open(s->streams, &place, ret);
     }
     return count == 0 ? ERR_NOT_FOUND : ERR_NOT_LEADER;
