@@ -15,6 +15,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/partition_array.h"
+#include "partition/purpose.h"
 #include "partition/redis_mode_key_copy.h"
 #include "partition/slot_split.h"
 #include "server/cdc/private.h"
@@ -191,16 +192,9 @@ void captures_export_progress(struct kv_ctx *internal, struct buf *effects)
     (void)kv_hash_each(internal, PROGRESS_KEY, export_progress, effects);
 }
 
-static bool is_led_here(const struct partition *p)
-{
-    return partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN &&
-           partition_has_slots(p) && partition_allows(p, KEYS_CDC_SNAPSHOT);
-}
-
 static bool may_write(const struct captures *all, const struct partition_guard *g)
 {
-    return is_led_here(g->p) && partition_quorum_ok(g->p) && partitions_lease_ok(all->server->partitions) &&
-           log_store_engine_may_grow(all->server->logs, ENGINE_KEYS) &&
+    return partition_may(g->p, TO_CDC_WRITE) && log_store_engine_may_grow(all->server->logs, ENGINE_KEYS) &&
            log_append_prepare(g->main, BATCH_ROOM) == 0;
 }
 
@@ -226,7 +220,7 @@ void capture_snapshots_sweep(struct captures *all)
         struct sweep s = {0};
         uint64_t removed;
 
-        if (!is_led_here(p))
+        if (!partition_may(p, TO_CDC_SCAN))
             continue;
         partition_enter_background(p, KV_DB_INTERNAL, &g);
         if (all->taps[i] != NULL) {
@@ -394,7 +388,7 @@ static bool choose_partition(struct capture_snapshot *s, uint64_t topic_id)
         s->index = (s->index + 1) % partitions_count(ps);
         p = partitions_get(ps, s->index);
         s->stamp = stamp_of(p, topic_id);
-        if (is_led_here(p) && partition_quorum_ok(p) && !stamp_is(s->stamp, s->done[s->index])) {
+        if (partition_may(p, TO_CDC_SCAN) && partition_quorum_ok(p) && !stamp_is(s->stamp, s->done[s->index])) {
             s->phase = COLLECTING;
             s->slot_version = partitions_slot_version(ps);
             s->primary_mode = partitions_in_primary_mode(ps);
@@ -417,7 +411,7 @@ static enum capture_pace step_locked(struct capture_snapshot *s, struct partitio
         return CAPTURE_IDLE;
     }
     if (c == NULL || s->slot_version != partitions_slot_version(s->all->server->partitions) ||
-        !is_led_here(g->p) || !stamp_is(s->stamp, stamp_of(g->p, topic_id))) {
+        !partition_may(g->p, TO_CDC_SCAN) || !stamp_is(s->stamp, stamp_of(g->p, topic_id))) {
         reset(s);
         return CAPTURE_WAIT;
     }
