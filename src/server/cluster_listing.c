@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/topic_place.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
@@ -75,7 +76,7 @@ static bool measure_topic(const struct topo_topic *t, void *arg)
         struct stream_place place = stream_place_of(s->partitions, t, i);
         struct stream *stream;
 
-        if (partition_role_for_reads(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
+        if (!partition_may(partitions_get(s->partitions, place.partition), TO_MEASURE_TOPICS))
             continue;
         stream = stream_find(s->streams, t->id, i);
         if (stream == NULL && clock_mono_us() > scan->open_until_us)
