@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "base/engine_budget.h"
 #include "base/memory_budget.h"
+#include "partition/purpose.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "server/key_transfer/key_transfer.h"
 
@@ -17,8 +18,7 @@ static enum transfer_status pending(struct transfer_call *c, const char *reason)
 
 static bool serves(const struct transfer_call *c)
 {
-    return partition_role(c->partition) == PARTITION_LEADER &&
-           partition_state(c->partition) == PARTITION_OPEN && partitions_lease_ok(c->server->partitions);
+    return partition_may(c->partition, TO_WRITE);
 }
 
 enum transfer_status transfer_on_leader(struct transfer_call *c, bool needs_keys,
