@@ -4,6 +4,7 @@
 #include "cluster/topology/topic_segment_size.h"
 #include "metrics/metrics.h"
 #include "metrics/prometheus_format.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "server/monitor/monitor.h"
 
@@ -82,7 +83,7 @@ static void read_offsets(struct server *s, const struct topo_topic *t, struct st
 
     place->segment_bytes = topo_topic_segment_bytes(t);
     place->epoch = partition_epoch(partitions_get(s->partitions, place->partition));
-    if (partition_role_for_reads(partitions_get(s->partitions, place->partition)) != PARTITION_LEADER ||
+    if (!partition_may(partitions_get(s->partitions, place->partition), TO_MEASURE_TOPICS) ||
         !monitor_is_serving(s) || stream_open(s->streams, place, &stream) < 0)
         return;
     row[CURRENT] = stream_high_watermark(stream);
