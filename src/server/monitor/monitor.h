@@ -9,6 +9,7 @@
 #ifndef GM_SERVER_MONITOR_MONITOR_H
 #define GM_SERVER_MONITOR_MONITOR_H
 
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "server/common/context.h"
 
@@ -51,8 +52,7 @@ static inline bool monitor_is_serving(const struct server *s)
 /* A node without a majority does not count as leader, because another may have taken over. */
 static inline bool monitor_leads(struct server *s, uint32_t partition)
 {
-    return partition_role_for_reads(partitions_get(s->partitions, partition)) >= PARTITION_LEADER &&
-           server_has_majority(s);
+    return partition_may(partitions_get(s->partitions, partition), TO_REPORT);
 }
 
 void monitor_put_redis(struct server *s, struct buf *out);
