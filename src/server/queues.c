@@ -4,6 +4,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "partition/purpose.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/policy.h"
 #include "queue/auto_delete_grace_period.h"
@@ -47,7 +48,7 @@ void server_open_expiring(struct server *s, struct partition *p, uint64_t id)
     struct queue *q;
     int err;
 
-    if (partition_state(p) != PARTITION_OPEN || partition_role(p) != PARTITION_LEADER)
+    if (!partition_may(p, TO_MAINTAIN))
         return; /* it said why; or others' use of the queue is not known here */
     err = amqp_queue_open_in(topology_view(s->topology), partition_queues(p), id, clock_wall_ms(), &q);
     if (err < 0 && err != ERR_AGAIN && err != ERR_NOT_FOUND) /* those are being opened, or deleted */
