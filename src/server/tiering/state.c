@@ -10,6 +10,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "cluster/topology/topic_segment_size.h"
+#include "partition/purpose.h"
 #include "protocols/kafka/session.h"
 #include "server/link/link.h"
 #include "server/tiering/private.h"
@@ -102,10 +103,10 @@ static bool leads(struct server *s, const struct topology *v, uint32_t home)
 
     if (topo_is_standby(v))
         return false;
-    if (server_is_clustered(s) && (record == NULL || record->leader != topology_node_id(s->topology) ||
-                                   record->epoch != partition_epoch(p)))
-        return false;
-    return partition_role(p) == PARTITION_LEADER;
+    if (!server_is_clustered(s))
+        return partition_may(p, TO_RETAIN);
+    return record != NULL && record->leader == topology_node_id(s->topology) &&
+           partition_token_holds((struct partition_token){p, TO_RETAIN, record->epoch});
 }
 
 static struct stream_retention retention_of(const struct config *cfg, const struct topo_topic *t,
