@@ -4,6 +4,7 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "partition/purpose.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "protocols/kafka/session.h"
 #include "protocols/resp/streams/topic_key_hooks.h"
@@ -43,7 +44,7 @@ void server_notify_new_stream(struct server *s, const struct topology_change *cr
 
 static void forget_groups_and_leave(struct partition_guard *g, struct slice name, uint64_t topic_id)
 {
-    bool leads = partition_role(g->p) == PARTITION_LEADER && partition_state(g->p) == PARTITION_OPEN;
+    bool leads = partition_may(g->p, TO_MAINTAIN);
 
     for (uint32_t db = 0; db < KV_DATABASES && leads; db = kv_db_next(g->kv.kv, db)) {
         g->kv.db = db; /* SWAPDB may have moved them */
