@@ -5,6 +5,7 @@
 
 #include "partition/former_lease.h"
 #include "partition/pause.h"
+#include "partition/purpose.h"
 #include "server/topic_move/private.h"
 #include "server/topic_to_keys/sink.h"
 #include "stream/share_state.h"
@@ -18,9 +19,7 @@ struct side {
 
 static bool serves(const struct side *side)
 {
-    return partition_state(side->partition) == PARTITION_OPEN &&
-           partition_role(side->partition) == PARTITION_LEADER &&
-           partition_epoch(side->partition) == side->record.epoch;
+    return partition_token_holds((struct partition_token){side->partition, TO_MAINTAIN, side->record.epoch});
 }
 
 static struct side side_of(struct server *s, uint32_t index)
