@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "cluster/topology/cdc_config.h"
+#include "partition/purpose.h"
 #include "partition/standby.h"
 #include "server/status/node_query.h"
 #include "server/topic_to_keys/sink_private.h"
@@ -33,8 +34,7 @@ static void report_counts(struct server *s, struct slice ids, struct buf *out)
         struct partition *p = partitions_get(s->partitions, i);
         struct partition_guard g;
 
-        if (partition_role_for_reads(p) != PARTITION_LEADER || partition_state(p) != PARTITION_OPEN ||
-            !partition_has_slots(p))
+        if (!partition_may(p, TO_READ_SINK_PROGRESS))
             continue;
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
         for (size_t k = 0; k < count; k++)
