@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
+#include "partition/purpose.h"
 #include "server/topology_events_push.h"
 
 enum { AHEAD_US = 10000000 }; /* upper bound on a serving node's topology lag */
@@ -92,8 +93,7 @@ static int take_over(struct events_topic *t, struct server *s, struct stream_pla
     int err;
 
     place->epoch = partition_epoch(p);
-    if (partition_role(p) != PARTITION_LEADER || partition_state(p) != PARTITION_OPEN ||
-        !server_has_majority(s))
+    if (!partition_may(p, TO_WRITE))
         return ERR_AGAIN;
     if (t->stream != NULL && t->topic_id == place->topic_id && t->epoch == place->epoch)
         return 0;
