@@ -103,7 +103,7 @@ static void browser_fini(struct browser *l)
 /* The same thread reports on queues and groups, which must not wait for a long script. */
 enum { SCRIPT_WAIT_MS = 250 };
 
-static bool enter(struct browser *l, struct server *s)
+static bool enter(struct browser *l)
 {
     if (partition_state(l->partition) != PARTITION_OPEN ||
         !partition_enter_within(l->partition, l->db, SCRIPT_WAIT_MS, &l->guard))
@@ -193,7 +193,7 @@ static bool has_room(const json_t *keys, size_t room, const json_t *folders)
 }
 
 /* from[0] is the cursor, from[1] how many keys are wanted. False: the partition is not available. */
-static bool scan(struct browser *l, struct server *s)
+static bool scan(struct browser *l)
 {
     uint64_t *cursor = &l->params.from[0], until_us = clock_mono_us() + QUERY_US;
     bool more;
@@ -201,7 +201,7 @@ static bool scan(struct browser *l, struct server *s)
     do {
         uint64_t leave_us;
 
-        if (!enter(l, s))
+        if (!enter(l))
             return false;
         leave_us = clock_mono_us() + HOLD_US;
         do {
@@ -252,7 +252,7 @@ json_t *console_report_keys(struct server *s, struct reader *query)
     if (!browser_init(&l, s, query))
         return NULL;
     answer = refusal_of(&l, "scan", SLICE_LIT("0"));
-    if (answer == NULL && scan(&l, s))
+    if (answer == NULL && scan(&l))
         answer = json_pack("{s:O, s:o, s:I}", "keys", l.items, "folders", encoded(l.folders), "cursor",
                            (json_int_t)l.params.from[0]);
     browser_fini(&l);
@@ -436,7 +436,7 @@ json_t *console_report_value(struct server *s, struct reader *query)
     if (!browser_init(&l, s, query))
         return NULL;
     answer = refusal_of(&l, "type", l.params.name);
-    if (answer == NULL && enter(&l, s)) {
+    if (answer == NULL && enter(&l)) {
         answer = read_key(&l);
         (void)partition_leave(&l.guard);
     }
