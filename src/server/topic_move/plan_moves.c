@@ -52,10 +52,13 @@ static void add_step(struct planner *p, enum topic_move_op op, uint32_t source, 
 {
     struct topic_move_step step = {.op = op, .source = source, .target = target};
 
+    CHECK(source < p->v->total_partitions && target < p->v->total_partitions);
+    CHECK((entries == NULL) == (op == MOVE_RESERVE || op == MOVE_RELEASE));
     if (entries != NULL) {
         void *copy = memcpy(mem_alloc(entries->len), entries->data, entries->len);
 
         step.count = count_of(entries);
+        CHECK(step.count > 0 && step.count <= TOPIC_MOVE_ENTRIES_MAX);
         qsort(copy, step.count, sizeof(step.entries[0]), compare_move_entries);
         step.entries = copy;
     }
@@ -238,6 +241,7 @@ static void plan_requests(struct planner *p, const struct topo_partition *source
     struct topo_replica_set replicas = entries_of(&s->requests)->replicas;
     const struct topo_partition *pool = find_pool(p, &replicas);
 
+    CHECK(source->leader == p->node);
     if (!all_nodes(p->v, replicas, stays) || pool == source) {
         add_step(p, MOVE_WITHDRAW, 0, 0, &s->requests);
     } else if (pool != NULL && topo_may_switch(source, pool)) {

@@ -46,6 +46,7 @@ static bool read_state(const struct side *source, const struct topic_move_step *
     struct partition_guard g;
     bool valid;
 
+    CHECK(!partition_allows(source->partition, KEYS_SHARE_STATE));
     partition_enter_background(source->partition, PARTITION_NO_KEYS, &g);
     valid = serves(source);
     share_state_export(&g.kv, is_moved, step, ret);
@@ -103,6 +104,8 @@ static bool await_synced(struct topic_mover *m, const struct side *target)
 /* A proposal that timed out may still be applied, until either record changes. False: the node stops first. */
 static bool decide(struct topic_mover *m, const struct topic_move_step *step)
 {
+    /* A share group that ran now would change state that the target no longer receives. */
+    CHECK(!partition_allows(partitions_get(m->server->partitions, step->source), KEYS_SHARE_STATE));
     do {
         mover_propose(m, step);
         if (side_of(m->server, step->source).record.version != step->source_version ||
@@ -130,6 +133,9 @@ void mover_switch(struct topic_mover *m, struct topic_move_step *step)
     struct buf state = {0};
     bool copied;
 
+    CHECK(step->op == MOVE_SWITCH && step->source != step->target);
+    for (uint32_t i = 1; i < step->count; i++) /* is_moved searches them */
+        CHECK(compare_move_entries(&step->entries[i - 1], &step->entries[i]) < 0);
     /* The plan may be outdated. From here on, only this thread moves anything out of the source's epoch. */
     if (!topo_may_switch(&source.record, &target.record) || !serves(&source) || !serves(&target) ||
         count_elsewhere(m->server, step, step->source) != 0 ||
