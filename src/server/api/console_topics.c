@@ -35,7 +35,7 @@ static int open_if_leader(struct server *s, struct slice name, uint64_t index, s
     place.topic = name;
     if (!exists)
         return ERR_NOT_FOUND;
-    if (!partition_may(partitions_get(s->partitions, place.partition), TO_MEASURE_TOPICS))
+    if (!partition_may(partitions_get(s->partitions, place.partition), TO_BROWSE))
         return ERR_NOT_LEADER;
     err = kafka_open_for_report(s->streams, &place, ret);
     if (err == 0 && partitions_are_standby(s->partitions))

@@ -278,6 +278,9 @@ def any_node_shows_the_whole_cluster():
         cluster.nodes[1].kill()
         cluster.nodes[3].kill()
         assert eventually(lambda: not ask(api, "pulse")["whole"] and ask(api, "keys")["missing"])
+        eventually(lambda: b"cluster_state:fail" in cluster.nodes[2].resp().call("CLUSTER", "INFO"))
+        for p in range(3):  # another node may lead by now, and have deleted the messages
+            ask(api, "topics/t/messages", status=503, partition=p)
 
 
 @test("long")
