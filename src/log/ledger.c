@@ -19,6 +19,8 @@
  *    12 SENDER  u number, a sender (trimmed_outbox_dedup.h)                                        from level 6 on
  *   segment:    v from, v base, v next, u bytes, v max timestamp, u8 flags, CRC be32
  *
+ * With a witness, every rewrite skips a log number, so the next number in HEAD is also the ledger's generation (ledger_witness.h).
+ *
  * Zeros are written ahead, so that a frame's sync changes no metadata of the file. A frame that does not check out ends the ledger when it is a write that was torn, with only zeros behind it: it was
  * never acknowledged. Everything else is damage, in the first frame too, which was whole before it got its name. Nothing of a damaged ledger is believed: it is kept as ledger.damaged, and the logs are
  * found and scanned without it (manifest_rebuild.c). */
@@ -32,6 +34,7 @@
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "log/private.h"
@@ -205,11 +208,24 @@ static void frame_close(struct buf *b, size_t at)
     be32_put(b->data + at + 4, crc32c(0, b->data + at + 8, n));
 }
 
+/* The previous release can rewrite the ledger without raising its generation, so it must not be able to return. */
+static bool has_witness(const struct log_store *s)
+{
+    return s->witness.path != NULL && log_store_level(s) >= LEDGER_WITNESS_LEVEL;
+}
+
+static void tell_witness(struct log_store *s)
+{
+    if (has_witness(s))
+        ledger_witness_record(&s->witness, (struct ledger_point){s->ledger_generation, s->ledger_pos});
+}
+
 /* Under round_mutex and ledger_mutex, or before there are threads: of a log that is being cut, lists and marks say different things. */
 static int write_snapshot(struct log_store *s, bool clean)
 {
     struct buf b = {0};
     char *path = mem_printf("%s/ledger", s->data_dir);
+    uint64_t generation;
     size_t pos;
     int fd = -1, err;
 
@@ -224,7 +240,9 @@ static int write_snapshot(struct log_store *s, bool clean)
     buf_put_u8(&b, clean);
     mutex_lock(&s->table_mutex);
     mutex_lock(&s->mutex);
-    buf_put_uvarint(&b, s->next_number);
+    s->next_number += has_witness(s);
+    generation = s->next_number;
+    buf_put_uvarint(&b, generation);
     mutex_unlock(&s->mutex);
     for (uint32_t i = 0; i < s->table_size; i++) {
         for (struct log *l = s->table[i]; l != NULL; l = l->table_next) {
@@ -248,6 +266,8 @@ static int write_snapshot(struct log_store *s, bool clean)
         s->ledger_pos = s->ledger_base = pos;
         s->ledger_size = b.len;
         s->ledger_torn = 0;
+        s->ledger_generation = generation;
+        tell_witness(s);
     } else if (err == ERR_IO && !clean) {
         store_fail(s, err, "the ledger may have been replaced"); /* marks in a file without a name would be none */
     }
@@ -332,6 +352,7 @@ int ledger_append_locked(struct log_store *s, const struct buf *entries, bool jo
     if (err == 0) {
         s->ledger_pos += len;
         s->ledger_torn = 0;
+        tell_witness(s);
     } else if (err != ERR_NOSPACE) {
         store_fail(s, err, "the ledger cannot be written");
     } else {
@@ -371,6 +392,7 @@ int ledger_tidy(struct log_store *s)
 /* ---- reading --------------------------------------------------------------------------------------------------------- */
 
 struct loading {
+    uint64_t generation;
     struct log_store *s;
     struct log **by_number; /* open addressing; GONE where one was deleted */
     uint32_t cap, used;
@@ -685,7 +707,7 @@ static int read_head(struct loading *ld, struct reader *r)
     cluster = reader_take(r, 16);
     boot = reader_take(r, 16);
     ld->clean = reader_u8(r) != 0;
-    ld->s->next_number = reader_uvarint(r);
+    ld->s->next_number = ld->generation = reader_uvarint(r);
     if (r->bad)
         return ERR_CORRUPT;
     memcpy(ld->boot_id, boot, 16);
@@ -821,12 +843,15 @@ static void settle(struct loading *ld, enum log_verdict verdict)
 }
 
 /* What is in the table goes, and the file stays for people to look at. */
-static int give_up(struct loading *ld, const char *path)
+static int give_up(struct loading *ld, const char *path, bool is_old)
 {
     struct log_store *s = ld->s;
     char *kept = mem_printf("%s.damaged", path);
 
-    diag_error("the ledger file is corrupt; all logs are scanned without it", "path=\"%s\" position=%zu kept=\"%s\"", path, ld->read, kept);
+    if (is_old)
+        diag_error("the ledger file is older than the raft directory; all logs are scanned without it", "path=\"%s\" kept=\"%s\"", path, kept);
+    else
+        diag_error("the ledger file is corrupt; all logs are scanned without it", "path=\"%s\" position=%zu kept=\"%s\"", path, ld->read, kept);
     unlink(kept);
     if (link(path, kept) < 0)
         diag_warn("cannot keep a copy of the corrupt ledger file", "path=\"%s\" error=\"%s\"", path, strerror(errno));
@@ -845,6 +870,7 @@ int ledger_open(struct log_store *s)
     struct loading ld = {.s = s};
     struct buf file = {0};
     char *path = mem_printf("%s/ledger", s->data_dir);
+    struct ledger_point reached = ledger_witness_load(&s->witness);
     int err = file_read(path, LEDGER_MAX, &file);
 
     s->verdict = VERDICT_SCAN;
@@ -857,8 +883,8 @@ int ledger_open(struct log_store *s)
         err = read_frames(&ld, &file);
     if (err == 0 && ld.no_cluster && s->next_number > 1)
         err = ERR_FOREIGN;
-    if (err == ERR_CORRUPT)
-        err = give_up(&ld, path);
+    if (err == ERR_CORRUPT || (err == 0 && ledger_point_precedes((struct ledger_point){ld.generation, ld.read}, reached)))
+        err = give_up(&ld, path, err == 0);
     else if (err == 0) {
         if (!ld.clean)
             s->verdict = memcmp(ld.boot_id, s->boot_id, 16) == 0 ? VERDICT_SCAN : VERDICT_CUT;
@@ -869,6 +895,7 @@ int ledger_open(struct log_store *s)
         diag_info("logs", "logs=%u stopped=%s", s->table_count, ld.clean ? "cleanly" : s->verdict == VERDICT_SCAN ? "killed" : "power-lost");
     }
 done:
+    s->next_number = MAX_OF(s->next_number, reached.generation + 1); /* no other old copy may seem newer than the next ledger */
     mem_free(ld.by_number);
     buf_fini(&file);
     mem_free(path);

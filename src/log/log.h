@@ -45,6 +45,7 @@ struct log_store_options {
     uint32_t level;               /* feature level to write at (rule 10), as log_store_set_level; 0: the newest */
     bool is_replicated;           /* a corrupt journal makes the store incomplete instead of failing the open */
     bool expects_manifest;        /* the directory was used before, so a missing manifest means lost data */
+    const char *witness;          /* a file in data_dir that detects an old manifest (ledger_witness.h); NULL: none */
     bool without_journal;         /* tests: every round flushes the files, as when the commit journal has no space */
     const uint8_t *boot_id;       /* tests: 16 bytes, pretends that boot; NULL: the kernel's */
     uint32_t page_size;           /* tests: pretends larger pages than the system's; 0: those */
@@ -66,7 +67,7 @@ void log_store_power_loss_told(struct log_store *s);
 /* The logs were found without their ledger, whose marks said which commands over several partitions were complete. True at every start until they were judged without. */
 bool log_store_salvaged(const struct log_store *s);
 void log_store_salvage_judged(struct log_store *s);
-/* The manifest or the journal was lost, so even synced data may be missing. True at every start until log_store_set_complete. Any thread. */
+/* The manifest or the journal was lost, or the manifest was an old copy, so even synced data may be missing. True at every start until log_store_set_complete. Any thread. */
 bool log_store_incomplete(const struct log_store *s);
 void log_store_set_complete(struct log_store *s);
 /* A store that was opened with no cluster id (all zero: the node was in no cluster yet) gets it, before any log is opened. ERR_IO, ERR_NOSPACE. */

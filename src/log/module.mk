@@ -9,6 +9,7 @@ liblog_a_SOURCES = \
 LOG_LIBS = $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS)
 liblog_a_SOURCES += %D%/page_file.c %D%/pager.c %D%/pager.h %D%/pager_private.h
 liblog_a_SOURCES += %D%/delete_replica.h
+liblog_a_SOURCES += %D%/ledger_witness.c %D%/ledger_witness.h
 liblog_a_SOURCES += %D%/ref.h %D%/queue_compaction.c %D%/queue_compaction.h
 liblog_a_SOURCES += %D%/detect_deleted.c %D%/detect_deleted.h
 liblog_a_SOURCES += %D%/journal.c %D%/journal.h %D%/journal_replay.c %D%/sync_set.c %D%/sync_set.h

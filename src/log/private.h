@@ -19,6 +19,7 @@
 #include "base/memory_barrier.h"
 #include "base/mutex.h"
 #include "log/journal.h"
+#include "log/ledger_witness.h"
 #include "log/log.h"
 #include "log/ref.h"
 
@@ -324,6 +325,8 @@ struct log_store {
     struct mutex ledger_mutex;
     int ledger_fd;
     uint64_t ledger_pos, ledger_size, ledger_base; /* write position; zeros written up to; size of the snapshot in front */
+    uint64_t ledger_generation; /* the next log number in its HEAD */
+    struct ledger_witness witness;
     uint64_t ledger_torn; /* so many bytes from the write position on may not be zeros: a write failed */
     struct journal journal;
 

@@ -431,6 +431,7 @@ static void free_store(struct log_store *s)
         mutex_fini(&s->queues[i].mutex);
     mem_free(s->queues);
     journal_fini(&s->journal);
+    ledger_witness_fini(&s->witness);
     sync_set_fini(&s->unsynced);
     mutex_fini(&s->table_mutex);
     mutex_fini(&s->files_mutex);
@@ -523,7 +524,7 @@ static void forget_what(struct log_store *s, const char *name)
         diag_warn("a file cannot be removed; the next start will use it again", "path=\"%s/%s\" error=\"%s\"", s->data_dir, name, strerror(errno));
 }
 
-#define INCOMPLETE_TEXT "The log manifest or the commit journal was lost. This node's replicas may lack data until they have caught up.\n"
+#define INCOMPLETE_TEXT "The log manifest or the commit journal was lost, or replaced by an old copy. This node's replicas may lack data until they have caught up.\n"
 
 int store_mark_incomplete(struct log_store *s)
 {
@@ -556,6 +557,7 @@ int log_store_open(const struct log_store_options *options, struct workers *ws, 
     s->ws = ws;
     s->dirfd = s->lockfd = s->ledger_fd = -1;
     journal_init(&s->journal);
+    ledger_witness_init(&s->witness, s->data_dir, options->witness);
     s->table_size = 64;
     s->table = mem_calloc(s->table_size, sizeof(*s->table));
     for (unsigned i = 0; i < STRIPES; i++) {

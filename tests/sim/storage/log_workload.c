@@ -488,6 +488,8 @@ static void live(struct run *r)
     err = log_store_open(&s->opt, NULL, &store);
     if (err != 0)
         failed(r, err, "ledger");
+    if (s->opt.witness != NULL && !r->damaged && log_store_incomplete(store))
+        violation(r, "the current manifest counts as an old copy");
     for (unsigned i = 0; i < s->n; i++) {
         if (!all && chance(r, 50))
             continue; /* it is not touched in this life */
@@ -601,3 +603,19 @@ static void begin_deferred(struct run *r)
 
 const struct subject deferred_subject = {
     .name = "deferred", .model_bytes = sizeof(struct logs), .begin = begin_deferred, .live = live_holes};
+
+/* No kill or power cut leaves a manifest that ends before the point in its witness (log/ledger_witness.h). */
+static void begin_witness(struct run *r)
+{
+    struct logs *s = r->model;
+
+    if (chance(r, 50))
+        begin_swarm(r);
+    else
+        begin(r);
+    s->opt.witness = "witness";
+    s->opt.without_journal = chance(r, 30);
+}
+
+const struct subject witness_subject = {
+    .name = "witness", .model_bytes = sizeof(struct logs), .begin = begin_witness, .live = live};

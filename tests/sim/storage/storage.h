@@ -66,7 +66,7 @@ struct subject {
 };
 extern const struct subject log_subject, clean_subject, queue_subject, kv_subject, raft_subject,
     identity_subject, letters_subject, swarm_subject, holes_subject, shuffle_subject, erase_records_subject,
-    erase_messages_subject, deferred_subject;
+    erase_messages_subject, deferred_subject, witness_subject;
 
 uint64_t draw(struct run *r, uint64_t below);
 bool chance(struct run *r, unsigned percent);
