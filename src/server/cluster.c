@@ -601,7 +601,7 @@ int server_start_cluster(struct server *s)
     resp_front_set_replication(s->resp, s->internal->replication);
     bus_handle(s->bus, BUS_PUBSUB, hear_pubsub, s);
     if (log_store_incomplete(s->logs))
-        diag_warn("this node lost its ledger file or commit journal, so its replicas may lack data",
+        diag_warn("this node lost its ledger file or commit journal, or has an old copy, so its replicas may lack data",
                   "hint=\"they catch up from other replicas; if a partition stays offline: gomsgctl partitions recover PARTITION --accept-loss\"");
     topology_set_unclean(s->topology, log_store_power_lost(s->logs) || log_store_incomplete(s->logs));
     bus_show_metrics(s->bus);

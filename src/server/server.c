@@ -378,6 +378,7 @@ static int open_engines(struct server *s)
         .failpoint = getenv("GOMSG_FAILPOINT"),
         .is_replicated = server_is_clustered(s) && CONFIG_GET(s->config, cluster_replication_factor) != 1,
         .expects_manifest = s->internal->expects_manifest,
+        .witness = MANIFEST_WITNESS_FILE,
     };
     struct partitions_options partitions = {
         .count = topology_formed_partitions(s->topology),

@@ -88,6 +88,37 @@ def the_last_in_sync_replica_does_not_lead_without_its_logs() -> None:
         check_queue(cluster)
 
 
+@test("faults", cases=["stopped", "running"])
+def old_logs_do_not_overwrite_a_newer_replica(copied_while: str) -> None:
+    expect_errors("the ledger file is older than the raft directory")
+    with Cluster(3, *OPTIONS) as cluster:
+        restored, newer, stale = fill(cluster)
+        data, copy = Path(restored.data), Path(restored.data + "-copy")
+        if copied_while == "stopped":
+            restored.stop()
+        shutil.copytree(data / "p-0000", copy / "p-0000")
+        shutil.copy(data / "ledger", copy)
+        if copied_while == "stopped":
+            restored.start()
+            healthy(cluster)
+        stale.stop()
+        assert not publish(Amqp(newer.ports["amqp"]), range(20, 50), key="orders")
+        newer.kill()
+        restored.kill()
+        delete_logs(restored)
+        shutil.copytree(copy, data, dirs_exist_ok=True)
+        restored.begin()
+        stale.begin()
+        eventually(lambda: sum(n["state"] == "active" for n in nodes_seen_by(restored)) == 2, WAIT)
+        time.sleep(1)  # time for a wrong election
+        newer.begin()
+        healthy(cluster)
+        cluster.learn()
+        assert count(Amqp(newer.ports["amqp"]), "orders") == 50
+        assert "its replicas may lack data" in restored.log()
+        eventually(lambda: not (data / "incomplete").exists(), WAIT)
+
+
 def nodes_seen_by(member) -> list:
     eventually(lambda: "protocol=amqp" in member.log(), WAIT)
     return member.gomsg("cluster", "nodes")
