@@ -183,6 +183,7 @@ int change_take_over(struct raft *r, const struct raft_member *members, size_t n
     if (!self || voters != 1)
         return ERR_INVALID;
     election_follow(r, r->term + 1, NULL);
+    r->contact_us = r->now; /* the voters that are dropped tell nothing */
     raft_config_encode(members, n, &b);
     raft_append_entry(r, r->term, RAFT_ENTRY_CONFIG, buf_slice(&b));
     buf_fini(&b);

@@ -40,6 +40,7 @@ struct raft *raft_new(const struct raft_options *o, const struct raft_recovered 
     r->o = *o;
     set_defaults(&r->o);
     r->now = o->now_us;
+    r->contact_us = r->now; /* the previous process may have answered a leader until now */
     rand_seed(&r->rand, o->seed);
     r->term = rec->term;
     r->vote = rec->vote;

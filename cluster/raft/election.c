@@ -30,6 +30,7 @@ void election_follow(struct raft *r, uint64_t term, const struct raft_node *lead
     CHECK(term >= r->term);
     if (r->role == RAFT_LEADER) {
         read_fail_all(r);
+        r->contact_us = r->now;
         r->transfer_to = 0;
     }
     if (r->role != RAFT_FOLLOWER) {
@@ -193,7 +194,10 @@ static bool own_vote_durable(const struct raft *r)
 
 static void send_grant(struct raft *r)
 {
-    raft_send(r, RAFT_MSG_VOTE_RESP, &r->vote)->granted = true;
+    struct raft_message *m = raft_send(r, RAFT_MSG_VOTE_RESP, &r->vote);
+
+    m->granted = true;
+    m->quiet_us = r->now - r->contact_us;
     r->vote_due = false;
 }
 
@@ -222,8 +226,12 @@ static void recv_pre_vote(struct raft *r, const struct raft_message *m)
     struct raft_message *a = raft_send(r, RAFT_MSG_PRE_VOTE_RESP, &m->from);
 
     a->granted = grant;
-    if (grant)
-        a->term = m->term;
+    if (!grant)
+        return;
+    a->term = m->term;
+    /* Two pre-candidates that granted each other would split the vote, and leases would end before the next election. */
+    if (r->role == RAFT_PRE_CANDIDATE && m->from.id < r->o.self.id)
+        election_follow(r, r->term, NULL);
 }
 
 void election_recv_request(struct raft *r, const struct raft_message *m, bool pre)
@@ -267,10 +275,19 @@ void election_recv_answer(struct raft *r, const struct raft_message *m, bool pre
     if (p == NULL || m->term != awaited || r->role != (pre ? RAFT_PRE_CANDIDATE : RAFT_CANDIDATE) || (!pre && !r->asked))
         return;
     p->granted = true;
+    if (!pre)
+        r->contact_us = MAX_OF(r->contact_us, r->now - MIN_OF(m->quiet_us, r->now));
     if (!elected(r))
         return;
     if (pre)
         become_candidate(r);
     else
         become_leader(r);
+}
+
+/* A majority confirmed each round after it began. That majority and this leader's voters share a node, which has confirmed nothing for an earlier term since it voted. */
+uint64_t raft_last_contact(const struct raft *r)
+{
+    CHECK(r->role == RAFT_LEADER && r->contact_us <= r->now);
+    return r->contact_us;
 }

@@ -130,6 +130,7 @@ struct raft {
     uint32_t leader;
     struct raft_node leader_node;
     uint64_t leader_heard_us; /* 0: not since the last leader was given up */
+    uint64_t contact_us;      /* the latest time at which this node, or one that voted for it, can have confirmed a round of reads */
     uint64_t election_at;
     uint32_t lonely; /* election timeouts in a row without a leader */
     uint64_t commit, applied;

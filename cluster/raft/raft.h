@@ -130,6 +130,7 @@ struct raft_message {
     uint64_t commit; /* APPEND */
     uint64_t round;  /* APPEND, SNAPSHOT and their answers: the reads' round */
     uint64_t applied; /* APPEND_RESP */
+    uint64_t quiet_us; /* a granted VOTE_RESP: the time since the voter's raft_last_contact; 0: not told */
     uint64_t hint, hint_term; /* APPEND_RESP, rejected: where to try next */
     const struct raft_entry *entries; /* APPEND */
     size_t entry_count;
@@ -304,6 +305,8 @@ uint64_t raft_commit(const struct raft *r);
 uint64_t raft_current_term(const struct raft *r);
 enum raft_role raft_role(const struct raft *r);
 uint32_t raft_leader(const struct raft *r);
+/* On a leader: every read that a former leader answered, or may still answer, began no later than this time. */
+uint64_t raft_last_contact(const struct raft *r);
 /* The only voter and nobody else in the configuration: the host may sync on its own thread. */
 bool raft_is_alone(const struct raft *r);
 /* The log may still lack what this node vouched for before it was damaged. */

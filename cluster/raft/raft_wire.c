@@ -2,7 +2,8 @@
  *
  *     u8 type | u8 flags (1 granted, 2 transfer) | from: be32 id, uuid | to: be32 id, uuid | uvarint term | then by type:
  *     PRE_VOTE, VOTE             uvarint index, index_term
- *     PRE_VOTE_RESP, VOTE_RESP   -
+ *     PRE_VOTE_RESP              -
+ *     VOTE_RESP                  uvarint quiet_us, unless it is 0; from LAST_GRANT_LEVEL on
  *     APPEND                     uvarint index, index_term, commit, round, count, then an entry: uvarint term, u8 kind, lslice data
  *     APPEND_RESP                uvarint index, round, applied, hint, hint_term
  *     SNAPSHOT                   uvarint index, term, size, be32 crc, uvarint round, offset, lslice config, lslice data
@@ -64,6 +65,10 @@ void raft_encode(const struct raft_message *m, struct buf *out)
     case RAFT_MSG_VOTE:
         buf_put_uvarint(out, m->index);
         buf_put_uvarint(out, m->index_term);
+        break;
+    case RAFT_MSG_VOTE_RESP:
+        if (m->quiet_us != 0)
+            buf_put_uvarint(out, m->quiet_us);
         break;
     case RAFT_MSG_APPEND:
         put_append(out, m);
@@ -201,8 +206,12 @@ static bool read_body(struct reader *in, struct raft_decoder *d)
         m->round = reader_uvarint(in);
         m->offset = reader_uvarint(in);
         return true;
-    case RAFT_MSG_PRE_VOTE_RESP:
     case RAFT_MSG_VOTE_RESP:
+        if (reader_left(in) == 0)
+            return true;
+        m->quiet_us = reader_uvarint(in);
+        return m->quiet_us != 0;
+    case RAFT_MSG_PRE_VOTE_RESP:
     case RAFT_MSG_TIMEOUT_NOW:
         return true;
     default:

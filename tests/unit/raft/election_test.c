@@ -328,3 +328,13 @@ CORE(a_late_vote_of_a_former_term_does_not_count)
     give(&g, &m);
     cr_assert_eq(raft_role(g.s[1].r), RAFT_LEADER);
 }
+
+CORE(two_nodes_that_time_out_together_do_not_split_the_vote)
+{
+    isolate(&g, 1, true);
+    tick(&g, 3, 2 * ELECTION);
+    tick(&g, 2, 0);
+    deliver(&g);
+    cr_assert_eq(raft_role(g.s[2].r), RAFT_LEADER);
+    cr_assert_eq(raft_current_term(g.s[3].r), 2);
+}
