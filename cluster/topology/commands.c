@@ -270,6 +270,11 @@ void topo_cmd_node_state(struct buf *out, uint32_t id, uint64_t epoch, enum topo
     buf_put_u8(out, (uint8_t)flags);
 }
 
+void topo_cmd_node_state_add_silence(struct buf *out, uint32_t silent_ms)
+{
+    buf_put_be32(out, silent_ms);
+}
+
 void topo_cmd_node_drain(struct buf *out, uint32_t id, enum topo_drain drain)
 {
     buf_put_u8(out, TOPO_CMD_NODE_DRAIN);

@@ -25,6 +25,8 @@ void topo_cmd_node_enter(struct buf *out, const struct topo_node *n, bool alone)
 enum topo_node_flags { TOPO_NODE_LEASE_MAY_RUN = 1, TOPO_NODE_SLOW = 2, TOPO_NODE_CLOCK_OFF = 4, TOPO_NODE_BUILDING = 8, TOPO_NODE_FULL = 16 };
 unsigned topo_node_flags_known(const struct topology *v); /* those that the topology's level has: the last two came with level 3 */
 void topo_cmd_node_state(struct buf *out, uint32_t id, uint64_t epoch, enum topo_node_state state, unsigned flags);
+/* Extends that command, from LAST_GRANT_LEVEL on, by topo_node.silent_ms. */
+void topo_cmd_node_state_add_silence(struct buf *out, uint32_t silent_ms);
 /* Other endpoints within the same epoch (a listener opened on a port the system chose). ERR_NOT_FOUND, ERR_FENCED. */
 void topo_cmd_node_endpoints(struct buf *out, uint32_t id, uint64_t epoch, const struct topo_endpoint endpoints[TOPO_LISTENERS]);
 /* The same for the listeners with TLS, which the other two leave as they are. */

@@ -48,6 +48,8 @@ static void send_messages(struct topology_store *t, const struct raft_update *up
 
         if (m.type == RAFT_MSG_SNAPSHOT && raft_store_snapshot_read(t->disk, &m) < 0)
             continue; /* a newer one is there; the core will offer it */
+        if (topology_view(t)->level < LAST_GRANT_LEVEL)
+            m.quiet_us = 0; /* the previous release would drop the vote */
         buf_clear(&t->scratch);
         raft_encode(&m, &t->scratch);
         bus_send(t->o.bus, m.to.id, BUS_RAFT, buf_slice(&t->scratch)); /* lost is lost: the core repeats */
@@ -412,6 +414,11 @@ static void begin_leading(struct topology_store *t)
     __atomic_store_n(&t->leading, true, __ATOMIC_RELEASE);
     if (t->o.leading != NULL)
         t->o.leading(t->o.arg, true, t->term);
+}
+
+uint64_t topology_last_contact(const struct topology_store *t)
+{
+    return raft_last_contact(t->raft);
 }
 
 int host_step(struct topology_store *t, struct raft_event *ev, struct raft_update *ret)

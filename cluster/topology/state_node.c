@@ -184,6 +184,7 @@ int topo_apply_node_state(struct topo_state *s, struct reader *r, struct topo_re
     uint32_t id = reader_be32(r);
     uint64_t epoch = reader_be64(r);
     uint8_t state = reader_u8(r), flags = reader_u8(r);
+    uint32_t silent_ms = s->v.level >= LAST_GRANT_LEVEL && reader_left(r) != 0 ? reader_be32(r) : 0;
     const struct topo_node *old;
     enum topo_node_state was;
     struct topo_node n;
@@ -202,6 +203,7 @@ int topo_apply_node_state(struct topo_state *s, struct reader *r, struct topo_re
     n = *old; /* its strings live until the old one is freed, after this entry */
     n.state = state == TOPO_NODE_ACTIVE && n.drain != TOPO_DRAIN_NONE ? TOPO_NODE_DRAINING : (enum topo_node_state)state;
     n.lease_may_run = n.state == TOPO_NODE_FENCED && (flags & TOPO_NODE_LEASE_MAY_RUN);
+    n.silent_ms = n.lease_may_run ? silent_ms : 0;
     n.slow = flags & TOPO_NODE_SLOW;
     n.clock_off = flags & TOPO_NODE_CLOCK_OFF;
     n.building = flags & TOPO_NODE_BUILDING;

@@ -202,6 +202,7 @@ struct topo_node {
     bool unclean;   /* its last start was not behind a clean stop and on another boot: its tails cannot be trusted (D7) */
     /* Fenced by the fast path for dead processes: if a firewall lied, its lease may run for cluster.lease more, and a successor answers at level quorum only after that (rule 20). */
     bool lease_may_run;
+    uint32_t silent_ms; /* with lease_may_run: its last lease began at least this long before the fence. Snapshots omit it */
     enum topo_drain drain;
     bool slow;      /* rule 25: leaves in-sync sets and joins none, leads only what nobody else can */
     bool clock_off; /* rule 26: leads only what nobody else can */
@@ -456,6 +457,8 @@ void topology_give_up_leading(struct topology_store *t, uint32_t timeout_ms);
 /* Any thread: this node's process is known to be gone ("connection refused", never a timeout alone). If it is the controller, this node stands for election without waiting for the
  * election timeout; those who still hear it refuse. */
 void topology_node_gone(struct topology_store *t, uint32_t node_id);
+/* On the controller's control worker: no heartbeat that a former controller answered was sent after this time (clock_mono_us). */
+uint64_t topology_last_contact(const struct topology_store *t);
 /* The store takes part no more and leaves the bus alone: what others asked of it is answered, what is proposed from now on is answered by topology_close. Not on a worker; before bus_close, while the workers run. */
 void topology_leave(struct topology_store *t);
 /* Answers what waits with ERR_CLOSED; after workers_stop (or with a control worker of its own). */
