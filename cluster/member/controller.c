@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/member/private.h"
 #include "cluster/topology/partition.h"
@@ -292,6 +293,12 @@ static uint32_t ms_since(uint64_t now, uint64_t then)
     return ms > UINT32_MAX ? UINT32_MAX : (uint32_t)ms;
 }
 
+/* No lease of the node began within this time. */
+static uint32_t silent_ms(const struct member *m, const struct peer *p, uint64_t now)
+{
+    return ms_since(now, p->heard ? p->heard_us : m->former_grant_us);
+}
+
 static uint32_t handover_ago_ms(void *arg, uint32_t partition)
 {
     const struct mark *mark = &((struct member *)arg)->marks[partition];
@@ -313,7 +320,7 @@ struct plan_input controller_input(struct member *m, struct plan_node *facts, un
             .id = p->id,
             .self = p->id == self,
             .heard = p->heard,
-            .silent_ms = ms_since(now, p->heard ? p->heard_us : m->lead_since_us),
+            .silent_ms = silent_ms(m, p, now),
             .state_ms = ms_since(now, p->state_since_us),
             .refused = p->refused,
             .refuses = p->refuses,
@@ -344,8 +351,10 @@ static void decide_states(struct member *m, const struct plan_input *in)
         p->proposed_us = now;
         p->fencing |= d[i].state == TOPO_NODE_FENCED && topo_node_alive(topo_node_find(in->view, d[i].node));
         if (p->fencing)
-            events_add(m, "node %u will be declared down: %s for %u ms", d[i].node, why[d[i].reason], ms_since(now, p->heard ? p->heard_us : m->lead_since_us));
+            events_add(m, "node %u will be declared down: %s for %u ms", d[i].node, why[d[i].reason], silent_ms(m, p, now));
         topo_cmd_node_state(&b, d[i].node, d[i].epoch, d[i].state, d[i].flags);
+        if (d[i].reason == PLAN_REFUSED && in->view->level >= LAST_GRANT_LEVEL)
+            topo_cmd_node_state_add_silence(&b, silent_ms(m, p, now));
         controller_order(m, &b, d[i].node);
     }
 }
@@ -495,12 +504,22 @@ void controller_view_changed(struct member *m)
     m->dirty = true;
 }
 
+/* However long the election took, a running node needs some time to find the new controller. */
+static uint64_t former_grant_us(const struct member *m)
+{
+    uint64_t contact_us = topology_last_contact(m->o.topology), now = member_now_us();
+
+    CHECK(contact_us <= now);
+    return now - MIN_OF(now - contact_us, m->plan.first_fence_ms * 1000ull / 2);
+}
+
 void controller_begin(struct member *m, uint64_t term)
 {
     const struct topology *v = topology_view(m->o.topology);
 
     m->term = term;
     m->lead_since_us = member_now_us();
+    m->former_grant_us = former_grant_us(m);
     m->planned_us = 0;
     balancer_fini(&m->balancer);
     m->peer_count = 0;

@@ -1,10 +1,10 @@
 /* Membership: who is alive, who leads what. Every node has one `member`; the one whose Raft core leads is the controller.
  *
- *   a node       sends HEARTBEAT to the controller every cluster.health_check_interval. The answer extends its lease: it ends 1.0 s (cluster.lease) after the heartbeat was *sent*, on
+ *   a node       sends HEARTBEAT to the controller every cluster.health_check_interval. The answer extends its lease: it ends cluster.lease after the heartbeat was *sent*, on
  *                CLOCK_BOOTTIME (rule 20). Without a lease a node serves nothing that needs leadership.
  *   controller   answers a heartbeat only after a Raft round to a majority that began after it arrived (ReadIndex). Fences a node that was silent for cluster.failure_timeout, or at once when both it and the
  *                intended successor see "connection refused". Elects leaders out of in-sync and eligible sets (R26 to R30), places replicas, raises the effective factor as nodes join, replaces replicas of nodes that
- *                stay away for cluster.replace_after, moves leaderships back to preferred replicas, asks the slow to hand over (rule 25). Fences nobody for silence before 1.2 s after its own election.
+ *                stay away for cluster.replace_after, moves leaderships back to preferred replicas, asks the slow to hand over (rule 25). Fences nobody for silence before 1.2 leases after the last grant.
  *
  * What it decides is a topology command, always a compare-and-set on the partition's version; what it decides from is pure and lies in plan.c, tested without a clock.
  *

@@ -13,7 +13,7 @@ struct plan_node {
     uint32_t id;
     bool self;              /* the controller's own node: not fenced for silence */
     bool heard;             /* a heartbeat of its present epoch came in this term */
-    uint32_t silent_ms;     /* since that, or since the controller began to lead */
+    uint32_t silent_ms;     /* since that, or since a former controller can last have granted a lease */
     uint32_t state_ms;      /* how long it has been in its present state, as far as the controller saw */
     bool refused;           /* the controller's own last attempt to reach it ended with "connection refused" */
     const uint32_t *refuses; /* whom it sees so itself, told with its last heartbeat */

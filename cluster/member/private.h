@@ -144,6 +144,7 @@ struct member {
     /* the controller */
     bool leading;
     uint64_t term, lead_since_us;
+    uint64_t former_grant_us; /* no lease of a former controller began after this */
     struct peer *peers;
     unsigned peer_count, peer_cap;
     struct list waiting; /* struct waiting */

@@ -2,6 +2,7 @@
 
 #include <criterion/criterion.h>
 
+#include "base/clock.h"
 #include "base/err.h"
 #include "cluster/replicate/codec.h"
 #include "io/periodic.h"
@@ -89,6 +90,12 @@ uint32_t topology_controller(const struct topology_store *t)
 void topology_node_gone(struct topology_store *t, uint32_t node_id)
 {
     (void)t, (void)node_id;
+}
+
+uint64_t topology_last_contact(const struct topology_store *t)
+{
+    (void)t;
+    return clock_mono_us() - around.quiet_us;
 }
 
 void topology_group_get(struct topology_store *t, struct topology_group *ret)

@@ -14,6 +14,7 @@ extern struct surroundings {
     uint32_t self, controller; /* node ids */
     uint32_t connected;        /* the one peer that the bus lists, or 0 */
     uint64_t lease_until_us;   /* as the partitions know it */
+    uint64_t quiet_us;         /* how long ago topology_last_contact is */
     struct {
         struct bus_call *call;
         uint32_t to;

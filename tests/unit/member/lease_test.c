@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "fake_node.h"
 
@@ -266,6 +267,28 @@ Test(lease, silence_does_not_count_from_a_former_term, .init = controller, .fini
     cr_assert_not(fact_of(2).heard);
 }
 
+static uint32_t silence_after_election(uint32_t quiet_ms, uint32_t *ret_elapsed_ms)
+{
+    uint64_t begun_us = clock_mono_us();
+    uint32_t silent_ms;
+
+    around.quiet_us = quiet_ms * 1000ull;
+    member_leading(m, true, m->term + 1);
+    silent_ms = fact_of(2).silent_ms;
+    *ret_elapsed_ms = (uint32_t)((clock_mono_us() - begun_us) / 1000) + 1;
+    return silent_ms;
+}
+
+Test(lease, a_new_controller_counts_from_the_last_grant_but_leaves_time_to_find_it, .init = controller,
+     .fini = end)
+{
+    uint32_t elapsed_ms, silent_ms = silence_after_election(250, &elapsed_ms);
+
+    cr_assert(silent_ms >= 250 && silent_ms <= 250 + elapsed_ms, "%u", silent_ms);
+    silent_ms = silence_after_election(5000, &elapsed_ms);
+    cr_assert(silent_ms >= 600 && silent_ms <= 600 + elapsed_ms, "%u", silent_ms);
+}
+
 Test(lease, a_round_of_a_former_term_gives_none, .init = controller, .fini = end)
 {
     struct topology_read *r;
@@ -316,6 +339,38 @@ static struct topology_proposal *fence(void)
     cr_assert(controller_peer(m, 2)->fencing);
     around.proposal_count = 0;
     return p;
+}
+
+/* Returns the silence that the topology records when node 2 refuses connections after 300 ms of it. */
+static uint32_t fence_refused(uint32_t level, uint32_t *ret_silent_ms)
+{
+    struct topo_result result;
+
+    m->o.timing.failure_timeout_ms = 600000;
+    world.s.v.level = level;
+    hear(3, 1);
+    controller_peer(m, 2)->heard = true;
+    controller_peer(m, 2)->heard_us = member_now_us() - 300000;
+    controller_peer_refused(m, 2, true);
+    fire(m, &m->tick);
+    *ret_silent_ms = fact_of(2).silent_ms;
+    for (unsigned i = 0; i < around.proposal_count; i++)
+        if (CONTAINER_OF(around.proposals[i], struct order, proposal)->node_id == 2)
+            cr_assert_eq(topo_state_apply(&world.s, buf_slice(&around.proposals[i]->command), &result), 0);
+    cr_assert(topo_node_find(&world.s.v, 2)->lease_may_run);
+    return topo_node_find(&world.s.v, 2)->silent_ms;
+}
+
+Test(lease, a_fence_for_refused_connections_tells_the_silence_before_it, .init = controller, .fini = end)
+{
+    uint32_t silent_ms, told_ms = fence_refused(LAST_GRANT_LEVEL, &silent_ms);
+
+    cr_assert(told_ms >= 300 && told_ms <= silent_ms, "%u", told_ms);
+}
+
+Test(lease, the_previous_release_is_told_no_silence, .init = controller, .fini = end)
+{
+    cr_assert_eq(fence_refused(LAST_GRANT_LEVEL - 1, &(uint32_t){0}), 0);
 }
 
 static void refuse(struct topology_proposal *p, int err)
