@@ -52,6 +52,7 @@ struct part_record {
     uint8_t factor;   /* its own replication factor; 0: the cluster's */
     bool mine;        /* this node is a member */
     bool lease_may_run; /* the former leader's, by what the topology says of it */
+    uint32_t silent_ms; /* with lease_may_run: that lease began at least this long before deposed_us */
     uint64_t deposed_us; /* when this node last saw a leader change that may not have been a handover */
     enum link_role link_role; /* of the cluster */
 };

@@ -55,8 +55,10 @@ void record_read(struct repl_shard *r, const struct topology *v, uint32_t index,
     for (unsigned i = 0; i < ret->count; i++) {
         const struct topo_node *n = topo_node_find(v, ret->nodes[i]);
 
-        if (n != NULL && n->state == TOPO_NODE_FENCED && n->lease_may_run)
+        if (n != NULL && n->state == TOPO_NODE_FENCED && n->lease_may_run) {
+            ret->silent_ms = ret->lease_may_run ? MIN_OF(ret->silent_ms, n->silent_ms) : n->silent_ms;
             ret->lease_may_run = true;
+        }
     }
 }
 

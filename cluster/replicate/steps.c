@@ -301,9 +301,12 @@ static int open_leader(struct rpart *part)
     return 0;
 }
 
+/* The controller grants nothing once it has proposed a fence, and this node saw that fence no later than deposed_us.
+ * The last lease began before the silence that preceded the proposal (rule 20, leases). */
 static uint64_t former_lease_end(const struct rpart *part)
 {
-    uint64_t end_us = part->target.deposed_us + ALOAD(&part->r->lease_us);
+    uint64_t lease_us = ALOAD(&part->r->lease_us);
+    uint64_t end_us = part->target.deposed_us + lease_us - MIN_OF(part->target.silent_ms * 1000ull, lease_us);
 
     return part->target.lease_may_run ? MAX_OF(end_us, ALOADX(&part->r->longer_until_us)) : 0;
 }

@@ -512,6 +512,29 @@ Test(replicate, a_lease_that_was_longer_is_waited_for)
     succeed_within_a_lease(1);
 }
 
+Test(replicate, the_silence_before_a_fence_is_deducted_from_the_wait)
+{
+    enum { LEASE_MS = 100000, SILENT_MS = 50000, LEFT_US = (LEASE_MS * 6 / 5 - SILENT_MS) * 1000 };
+    uint64_t fenced_us, end_us;
+    struct buf b = {0};
+    uint32_t old;
+
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 3);
+    old = leader_of("k");
+    for (uint32_t id = 1; id <= 3; id++)
+        replication_set_timing(s.node[id].r, LEASE_MS, 1000);
+    sim_stop(&s, old);
+    fenced_us = clock_mono_us();
+    topo_cmd_node_state(&b, old, sim_epoch(&s, old), TOPO_NODE_FENCED, TOPO_NODE_LEASE_MAY_RUN);
+    topo_cmd_node_state_add_silence(&b, SILENT_MS);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+    end_us = partition_former_lease_end(sim_partition(&s, leader_of("k"), 0));
+    cr_assert_geq(end_us, fenced_us + LEFT_US);
+    cr_assert_leq(end_us, clock_mono_us() + LEFT_US);
+    sim_end(&s);
+}
+
 Test(replicate, a_handover_neither_restarts_nor_drops_the_wait_for_a_fenced_leader)
 {
     uint32_t old, first, second;
