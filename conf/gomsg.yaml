@@ -391,10 +391,10 @@ cluster:
   health_check_interval: 100ms
   # Time for which a leader may keep serving, counted from when it sent its last acknowledged
   # heartbeat. Cluster only, the same on all nodes
-  lease: 1s
+  lease: 600ms
   # Time without a heartbeat after which a node is declared down. Cluster only, the same
   # on all nodes
-  failure_timeout: 1500ms
+  failure_timeout: 750ms
   # Downtime after which a node's replicas are re-created on other nodes. Cluster only, the same on
   # all nodes
   replace_after: 30s
@@ -410,7 +410,7 @@ cluster:
   # Number of threads for replication and forwarded AMQP; 0: depends on node.threads. Cluster only
   data_threads: 0
   # Time without a heartbeat from the controller after which a new one is elected. Cluster only
-  raft_election_timeout: 300ms
+  raft_election_timeout: 200ms
   # Interval between the controller's Raft heartbeats. Cluster only
   raft_heartbeat: 30ms
 

@@ -134,7 +134,7 @@ def a_test_without_faults_has_long_timers_and_no_fencing():
 @test("faults")
 def a_test_with_faults_has_the_default_timers():
     with Cluster(1) as cluster:
-        assert cluster.nodes[1].resp().call("CONFIG", "GET", "cluster-node-timeout")[1] == b"1500"
+        assert cluster.nodes[1].resp().call("CONFIG", "GET", "cluster-node-timeout")[1] == b"750"
 
 
 def fails_once(error):

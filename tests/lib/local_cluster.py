@@ -34,7 +34,7 @@ USUAL_PORTS = {"resp": 6379, "kafka": 9092, "amqp": 5672, "http": 15672, "cluste
 LONG_TIMERS = {"cluster.failure_timeout": "120s", "cluster.replica_lag_max": "120s"}
 LONG_TIMERS["cluster.lease"] = f"{min(4 * PATIENCE, 80):.0f}s"
 # For tests with faults that move many megabytes or allow no failed request. Without sanitizers, the defaults.
-DEFAULT_TIMERS_MS = {"raft_election_timeout": 300, "lease": 1000, "failure_timeout": 1500, "replica_lag_max": 2000}
+DEFAULT_TIMERS_MS = {"raft_election_timeout": 200, "lease": 600, "failure_timeout": 750, "replica_lag_max": 2000}
 SCALED_CONFIG = {f"cluster.{name}": f"{ms * PATIENCE:.0f}ms" for name, ms in DEFAULT_TIMERS_MS.items()}
 SCALED_TIMERS = [f"--{name}={value}" for name, value in SCALED_CONFIG.items()]
 FNV_OFFSET, FNV_PRIME = 0x811C9DC5, 0x01000193

@@ -83,7 +83,7 @@ def timers_derive_from_those_that_are_set():
         "5s - 6s": "5s 5500ms 6s",
         "- 2s -": "100ms 2s 3s",
         "- - 300ms": "50ms 200ms 300ms",
-        "- - 30s": "100ms 1s 30s",
+        "- - 30s": "100ms 600ms 30s",
     }.items():
         args = [f"--cluster.{name}={value}" for name, value in zip(names, given.split()) if value != "-"]
         for got in values(*args), values("-c", SHIPPED, *args):

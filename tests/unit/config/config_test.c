@@ -51,7 +51,7 @@ Test(config, nothing_gives_the_defaults)
 
     cr_assert_str_eq(cfg->node_data_dir, "./data");
     cr_assert_eq(cfg->cluster_total_partitions, 32);
-    cr_assert_eq(cfg->cluster_lease_ms, 1000);
+    cr_assert_eq(cfg->cluster_lease_ms, 600);
     cr_assert_eq(cfg->amqp_coalesce_us, 100);
     cr_assert_eq(cfg->resp_max_bulk_bytes, 512 << 20);
     cr_assert_eq(cfg->kv_ack, CONFIG_ACK_LEADER);
@@ -370,11 +370,11 @@ Test(config, what_a_cluster_shares_wins_over_the_file_and_is_changed_for_all)
     expect_differs(cfg, "kv.ack", "quorum");
     cr_assert_eq(config_take(cfg, "cluster.lease", "900ms"), 0);
     expect_differs(cfg, "cluster.lease", NULL);
-    cr_assert_eq(config_set(cfg, "cluster.lease", "800ms", &b), ERR_READ_ONLY, "nobody to share it with");
+    cr_assert_eq(config_set(cfg, "cluster.lease", "700ms", &b), ERR_READ_ONLY, "nobody to share it with");
 
     config_on_share(cfg, share, &said);
-    cr_assert_eq(config_set(cfg, "cluster.lease", "800ms", &b), 0);
-    cr_assert(strcmp(said.name, "cluster.lease") == 0 && strcmp(said.value, "800ms") == 0, "%s %s", said.name, said.value);
+    cr_assert_eq(config_set(cfg, "cluster.lease", "700ms", &b), 0);
+    cr_assert(strcmp(said.name, "cluster.lease") == 0 && strcmp(said.value, "700ms") == 0, "%s %s", said.name, said.value);
     cr_assert_eq(CONFIG_GET(cfg, cluster_lease_ms), 900, "the cluster says when");
     cr_assert_eq(config_set(cfg, "cluster.lease", "2s", &b), ERR_INVALID, "longer than the failure timeout");
 
