@@ -85,6 +85,21 @@ static bool mark_principal_without_account(const struct topo_rule *r, void *arg)
     return true;
 }
 
+static void put_setting(struct topo_state *s, const char *name, const char *value)
+{
+    topo_insert_config(s, &(struct topo_config_item){slice_str(name), slice_str(value)});
+}
+
+/* Every cluster stores its timers when it forms, also the defaults. A cluster that changed either keeps both. */
+static void shorten_default_timers(struct topo_state *s)
+{
+    if (!slice_eq(topo_config(&s->v, "cluster.lease"), SLICE_LIT("1s")) ||
+        !slice_eq(topo_config(&s->v, "cluster.failure_timeout"), SLICE_LIT("1500ms")))
+        return;
+    put_setting(s, "cluster.lease", "600ms");
+    put_setting(s, "cluster.failure_timeout", "750ms");
+}
+
 void topo_migrate_defaults(struct topo_state *s)
 {
     if (s->v.level < STORED_DEFAULTS_LEVEL || !was_formed_below(&s->v, STORED_DEFAULTS_LEVEL) ||
@@ -93,5 +108,6 @@ void topo_migrate_defaults(struct topo_state *s)
     topo_each_stored_default(&s->v, store_default, s);
     if (was_formed_below(&s->v, DELETED_USERS_LEVEL))
         topo_each_rule_of(&s->v, SLICE_NONE, mark_principal_without_account, s);
+    shorten_default_timers(s);
     s->v.defaults_level = STORED_DEFAULTS_LEVEL;
 }

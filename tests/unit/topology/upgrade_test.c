@@ -140,6 +140,41 @@ Test(upgrade, nothing_is_stored_while_a_node_of_the_previous_release_remains)
     cr_assert(slice_eq(topo_config(&s.v, "default.kv.maxmemory_scope"), SLICE_LIT("node")));
 }
 
+static void store_timers(const char *lease, const char *failure_timeout)
+{
+    topo_cmd_config_put(&b, SLICE_LIT("cluster.lease"), slice_str(lease));
+    apply();
+    topo_cmd_config_put(&b, SLICE_LIT("cluster.failure_timeout"), slice_str(failure_timeout));
+    apply();
+}
+
+static bool has_timers(const char *lease, const char *failure_timeout)
+{
+    return slice_eq(topo_config(&s.v, "cluster.lease"), slice_str(lease)) &&
+           slice_eq(topo_config(&s.v, "cluster.failure_timeout"), slice_str(failure_timeout));
+}
+
+Test(upgrade, the_former_default_timers_are_replaced_once_when_the_last_node_is_upgraded)
+{
+    form(FEATURE_LEVEL_MIN);
+    store_timers("1s", "1500ms");
+    enter(1, EFFECT_LEVEL_MAX);
+    cr_assert(has_timers("1s", "1500ms"));
+    enter(2, EFFECT_LEVEL_MAX);
+    cr_assert(has_timers("600ms", "750ms"));
+    store_timers("1s", "1500ms");
+    enter(1, EFFECT_LEVEL_MAX);
+    cr_assert(has_timers("1s", "1500ms"));
+}
+
+Test(upgrade, chosen_timers_stay)
+{
+    form(FEATURE_LEVEL_MIN);
+    store_timers("1s", "5s");
+    upgrade();
+    cr_assert(has_timers("1s", "5s"));
+}
+
 Test(upgrade, a_standby_stores_its_defaults_when_it_is_promoted)
 {
     form(13);
