@@ -11,6 +11,7 @@
  *                      Or, instead of those: names from features/features.def; "features" draws a few;
  *                      "standby" adds a second cluster, which is promoted
  *                      Or "operator" alone, whose --faults are in disasters/disasters.c
+ *                      Or "failover" alone, which measures failover times (failover_times.h)
  *   --harsh 1          power goes and disks are lost while other nodes are away, too
  *
  * Exit code 0: no violation. */
@@ -27,6 +28,7 @@
 #include "base/mem.h"
 #include "clients.h"
 #include "disasters/disasters.h"
+#include "failover_times.h"
 #include "faults.h"
 #include "features/runner.h"
 #include "tests/sim/number.h"
@@ -100,6 +102,8 @@ static int run(const struct options *o, const char *program)
     world.harsh = o->harsh != 0;
     if (world_has_workload("operator"))
         disasters_run();
+    else if (world_has_workload("failover"))
+        failover_times_run();
     else
         run_workloads(o);
     printf("seed %llu: %llu operations done in %.1f s; sum %016llx\n", (unsigned long long)o->seed,

@@ -30,6 +30,7 @@ cluster_sim_SOURCES += %D%/features/standby.c %D%/features/standby.h %D%/feature
 cluster_sim_SOURCES += %D%/features/small_topics.c %D%/features/small_topics.h %D%/features/tiered_workload.c
 cluster_sim_SOURCES += %D%/disasters/advice.c %D%/disasters/applications.c %D%/disasters/disasters.c \
 	%D%/disasters/disasters.h %D%/disasters/private.h %D%/disasters/sites.c
+cluster_sim_SOURCES += %D%/failover_times.c %D%/failover_times.h
 cluster_sim_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
 cluster_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP) -Wl,--wrap=redisBufferWrite,--wrap=redisGetReply,--wrap=redisFree
 cluster_sim_LDADD = libbackup.a libs3.a libsasl.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a libio.a libconfig.a libmetrics.a libbase.a \

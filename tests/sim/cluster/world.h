@@ -36,7 +36,7 @@ struct world_shared {
     struct world_place place[SCHED_PROCS_MAX];
 };
 
-#define LEASE_NS 1000000000ull /* cluster.lease */
+#define LEASE_NS 600000000ull /* cluster.lease */
 
 struct machine {
     unsigned host;           /* 1 and up */
