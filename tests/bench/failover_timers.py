@@ -1,0 +1,198 @@
+#!/usr/bin/env python3
+"""Measures both effects of the cluster's timers: how long a failover takes, and how often one is false.
+
+    failover_timers.py times [--rounds 5] [--cluster.OPTION=VALUE ...]
+    failover_timers.py false [--seconds 10] [--objects 10000] [--busy CORES] [--cluster.OPTION=VALUE ...]
+
+`times` kills or pauses the controller or another node. It prints the longest gap between two acknowledged writes
+to a partition, for each protocol. An AMQP write also includes its delivery. The clients stop using the failed node
+at once; tests/fault/failover_bench.py measures client libraries with their own timeouts.
+
+`false` runs each storm and flood beside processes that keep the cores busy, and counts what no failure explains.
+
+Three nodes on loopback. Run it in a build directory on a quiet machine. Not part of any check: it measures.
+"""
+
+import argparse
+import contextlib
+import itertools
+import os
+import signal
+import site
+import statistics
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+TESTS = Path(__file__).resolve().parents[1]
+site.addsitedir(str(TESTS / "lib"))
+site.addsitedir(str(TESTS / "integration" / "cluster"))
+import storm_test
+from load_resp import slot_of
+from local_cluster import QUEUE_PARTITIONS, Cluster, healthy, node_id, partitions
+from node import Node, eventually
+from noisy_neighbour import NOISES
+from storm import LightLoad
+from wire import Amqp, Kafka, Resp, RespError, batch
+
+LANES, SLOTS = 3, 16384
+ATTEMPT_S, PAUSE_S, WARM_UP_S, OBSERVE_S = 0.1, 0.005, 1, 3
+STORMS = "exclusive_queues", "auto_delete_queues", "bindings", "consumers", "topics", "groups", "connections"
+SYMPTOMS = {
+    "fenced": "will be declared down",
+    "leases lost": "reaches a majority of the cluster again",
+    "elections": "this node is the controller",
+}
+
+
+@contextlib.contextmanager
+def running_cluster(*options: str) -> Iterator[Cluster]:
+    """Has the server's own timers, not those of the tests."""
+    with Cluster(3, "--kv.ack=synced", "--node.threads=2", *options, start=False) as cluster:
+        cluster.long_timers = cluster.forbids_fencing = False
+        cluster.form()
+        cluster.learn()
+        healthy(cluster)
+        yield cluster
+
+
+# ---- failover times
+
+
+class Trial:
+    """One failure, and the clients that observe it."""
+
+    def __init__(self, cluster: Cluster, victim: Node) -> None:
+        self.nodes, self.victim = cluster.members, victim
+        self.failed, self.over = threading.Event(), threading.Event()
+
+    def find_leader(self, connect: Callable, write: Callable) -> Iterator[float]:
+        """Yields the time of each acknowledgement, and moves to the next node after anything else."""
+        for node in itertools.cycle(self.nodes):
+            if self.over.wait(PAUSE_S / 2):
+                return
+            if node is self.victim and self.failed.is_set():
+                continue
+            with contextlib.suppress(OSError, EOFError, RespError), contextlib.closing(connect(node)) as client:
+                while not self.over.wait(PAUSE_S) and write(client):
+                    yield time.monotonic()
+
+    def redis(self, lane: int) -> Iterator[float]:
+        key = next(key for key in map(str, itertools.count()) if slot_of(key) * LANES // SLOTS == lane)
+        return self.find_leader(lambda n: Resp(n.ports["resp"], timeout=ATTEMPT_S), lambda c: c.call("SET", key, 1))
+
+    def kafka(self, lane: int) -> Iterator[float]:
+        return self.find_leader(
+            lambda n: Kafka(n.ports["kafka"], timeout=ATTEMPT_S),
+            lambda c: c.produce("probes", lane, batch([b"1"]))[0] == 0,
+        )
+
+    def amqp(self, lane: int) -> Iterator[float]:
+        gateways, queue = [n for n in self.nodes if n is not self.victim], f"probe{lane}"
+        with contextlib.closing(Amqp(gateways[lane % len(gateways)].ports["amqp"])) as client:
+            client.declare(queue)
+            client.confirm_select()
+            client.consume(queue)
+            while not self.over.wait(PAUSE_S):
+                client.publish(queue, b"1")
+                if client.confirmed()[0]:
+                    client.ack(client.delivery()[0])
+                    yield time.monotonic()
+
+    def run(self, how: signal.Signals) -> dict[str, float]:
+        """The longest gap of each protocol, in seconds."""
+        probes = {"Redis": self.redis, "Kafka": self.kafka, "AMQP": self.amqp}
+        with ThreadPoolExecutor(len(probes) * LANES) as pool:
+            runs = {name: [pool.submit(list, probe(i)) for i in range(LANES)] for name, probe in probes.items()}
+            time.sleep(WARM_UP_S)
+            self.failed.set()
+            self.victim.signal(how)
+            time.sleep(OBSERVE_S)
+            self.over.set()
+            end = time.monotonic()
+        return {
+            name: max(b - a for lane in lanes for a, b in itertools.pairwise([*lane.result(), end]))
+            for name, lanes in runs.items()
+        }
+
+
+def measure_failover(options: list[str], how: signal.Signals, of_controller: bool) -> dict[str, float]:
+    with running_cluster(f"--cluster.total_partitions={LANES}", *options) as cluster:
+        first = cluster.members[0]
+        Kafka(first.ports["kafka"]).create_topic("probes", LANES)
+        eventually(lambda: {p["leader"] for p in partitions(first)} == set(map(node_id, cluster.members)), 60)
+        controller = cluster.controller()
+        victim = controller if of_controller else next(n for n in cluster.members if n is not controller)
+        gaps = Trial(cluster, victim).run(how)
+        for node in cluster.members:
+            node.kill()
+        return gaps
+
+
+def print_times(rounds: int, options: list[str]) -> None:
+    for of_controller, how in itertools.product((True, False), (signal.SIGKILL, signal.SIGSTOP)):
+        rows = [measure_failover(options, how, of_controller) for _ in range(rounds)]
+        columns = {name: [row[name] * 1000 for row in rows] for name in rows[0]}
+        figures = "  ".join(f"{name} {statistics.median(ms):.0f} ({max(ms):.0f})" for name, ms in columns.items())
+        print(f"{how.name} of {'the controller' if of_controller else 'another node':14}  {figures} ms, median (worst)")
+
+
+# ---- false failovers
+
+
+@contextlib.contextmanager
+def busy_cores(count: int) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        for _ in range(count):
+            process = stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"]))
+            stack.callback(process.kill)
+        yield
+
+
+def count_symptoms(cluster: Cluster) -> dict[str, int]:
+    logs = "".join(node.log() for node in cluster.members)
+    return {name: logs.count(line) for name, line in SYMPTOMS.items()}
+
+
+def print_false_failovers(name: str, load: Callable[[Cluster], None], busy: int, options: list[str]) -> None:
+    with running_cluster(f"--cluster.total_partitions={QUEUE_PARTITIONS}", *options) as cluster:
+        LightLoad(cluster)  # creates the topic that the storm of groups commits to
+        before, outcome = count_symptoms(cluster), ""
+        with busy_cores(busy):
+            try:
+                load(cluster)
+            except Exception as error:  # a false failover can end the load
+                outcome = f"  the load failed: {error!r:.100}"
+        counts = "  ".join(f"{what} {n - before[what]}" for what, n in count_symptoms(cluster).items())
+        print(f"{name:28} {counts}{outcome}")
+
+
+def flood(noise: type, seconds: float, cluster: Cluster) -> None:
+    noise(cluster.members).cpu(seconds)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("what", choices=["times", "false"])
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, default=10)
+    parser.add_argument("--objects", type=int, default=10_000)
+    parser.add_argument("--busy", type=int, default=len(os.sched_getaffinity(0)))
+    args, options = parser.parse_known_args()
+    if args.what == "times":
+        print_times(args.rounds, options)
+        return
+    loads = {f"storm of {name}": partial(getattr(storm_test, name), count=args.objects) for name in STORMS}
+    loads |= {f"flood of {name}": partial(flood, noise, args.seconds) for name, noise in NOISES.items()}
+    for name, load in loads.items():
+        print_false_failovers(name, load, args.busy, options)
+
+
+if __name__ == "__main__":
+    main()
