@@ -206,6 +206,13 @@ void check_snapshot(struct world *w, const struct node *n, uint64_t index, uint6
         violation(w, n, "a snapshot at index %llu holds another state", (unsigned long long)index);
 }
 
+/* Leases count from this time (rule 20, leases). */
+static void check_contact(struct world *w, const struct node *n, uint64_t earlier, uint64_t later)
+{
+    if (w->leaders[later].leader.id != 0 && w->leaders[earlier].read_at > w->leaders[later].contact_at)
+        violation(w, n, "last contact: term %llu answered a read that began after the time that term %llu knows", (unsigned long long)earlier, (unsigned long long)later);
+}
+
 /* At most one leader a term; leader completeness: it holds every entry that was committed in a term before. */
 void check_leader(struct world *w, const struct node *n)
 {
@@ -219,9 +226,12 @@ void check_leader(struct world *w, const struct node *n)
         memset(w->leaders + old, 0, (w->leaders_cap - old) * sizeof(*w->leaders));
     }
     /* A leader that forgot and won again is as wrong as two. */
-    if (w->leaders[term].id != 0)
-        violation(w, n, "election safety: term %llu had a leader before, node %u", (unsigned long long)term, w->leaders[term].id);
-    w->leaders[term] = n->self;
+    if (w->leaders[term].leader.id != 0)
+        violation(w, n, "election safety: term %llu had a leader before, node %u", (unsigned long long)term, w->leaders[term].leader.id);
+    w->leaders[term].leader = n->self;
+    w->leaders[term].contact_at = raft_last_contact(n->r) - n->clock_offset;
+    for (uint64_t earlier = 1; earlier < term; earlier++)
+        check_contact(w, n, earlier, term);
     w->elections++;
     for (uint64_t i = raft_first_index(n->r); i <= w->commit; i++) {
         const struct index_seen *s = seen_at(w, i);
@@ -240,7 +250,7 @@ void check_read_begin(struct world *w, uint64_t ctx)
         w->read_cap = w->read_cap == 0 ? 16 : 2 * w->read_cap;
         w->reads = mem_realloc(w->reads, w->read_cap * sizeof(*w->reads));
     }
-    w->reads[w->read_n++] = (struct read){ctx, w->commit};
+    w->reads[w->read_n++] = (struct read){ctx, w->commit, w->now};
 }
 
 void check_read_end(struct world *w, const struct node *n, const struct raft_read_answer *a)
@@ -252,7 +262,12 @@ void check_read_end(struct world *w, const struct node *n, const struct raft_rea
     if (i == w->read_n)
         violation(w, n, "a read was answered twice");
     if (a->err == 0) {
+        uint64_t term = n->led_term;
+
         w->reads_served++;
+        w->leaders[term].read_at = MAX_OF(w->leaders[term].read_at, w->reads[i].begun_at);
+        for (uint64_t later = term + 1; later < w->leaders_cap; later++)
+            check_contact(w, n, term, later);
         if (a->index < w->reads[i].floor)
             violation(w, n, "stale read: index %llu, but %llu was committed before it began", (unsigned long long)a->index, (unsigned long long)w->reads[i].floor);
     }

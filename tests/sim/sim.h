@@ -124,7 +124,13 @@ struct qev {
 };
 
 struct read {
-    uint64_t ctx, floor;
+    uint64_t ctx, floor, begun_at;
+};
+
+struct term_seen {
+    struct raft_node leader;
+    uint64_t contact_at; /* its raft_last_contact, in world time */
+    uint64_t read_at;    /* when the latest read began that it answered */
 };
 
 struct entry_seen {
@@ -180,7 +186,7 @@ struct world {
     uint64_t commit; /* the highest any node knows */
     struct config_seen *configs; /* the first is the latest committed one */
     size_t config_n, config_cap;
-    struct raft_node *leaders; /* by term */
+    struct term_seen *leaders; /* by term */
     size_t leaders_cap;
     struct read *reads;
     size_t read_n, read_cap;
