@@ -225,6 +225,7 @@ void partitions_free(struct partitions *ps)
             log_close(p->main);
         engine_usage_add(ENGINE_KEYS, ENGINE_DISK, -(int64_t)p->snapshot_file_bytes);
         kv_free(p->kv);
+        mem_free(p->appends.entries);
         partition_release_memory(p);
         batch_builder_fini(&p->builder);
         mutex_fini(&p->replica_mutex);

@@ -13,6 +13,7 @@
 #include "partition/cache_private.h"
 #include "partition/partition.h"
 #include "partition/pause.h"
+#include "partition/pending_writes.h"
 #include "partition/queues.h"
 #include "partition/replay.h"
 #include "partition/change_hook.h"
@@ -116,6 +117,7 @@ struct partition {
     struct partition_memory memory;
     struct partition_flow flow;
     struct partition_split split;
+    struct tracked_appends appends; /* under the lock */
     uint32_t expiry_owed;       /* under the lock: keys that writers have to remove */
     bool rebuilding;            /* atomic */
     int64_t applied;            /* atomic: a follower's memory is the main log up to here (apply.c); the leader's is its end */
@@ -190,6 +192,7 @@ struct partitions {
     struct partition_tapper *tapper; /* atomic, borrowed; NULL: none so far */
     bool judging; /* atomic: recovery has not looked for incomplete commands yet */
     bool serving_ended;      /* atomic */
+    bool tracks_appends;     /* atomic: pending_writes.h */
     bool refuses_stale;      /* atomic: replica_reads.h */
     int64_t pending_write_ends[4096]; /* atomic: pending_writes.h */
     bool standby;            /* atomic */
@@ -426,7 +429,9 @@ static inline bool partition_is_short(const struct partition *p)
 /* A leader's append to its main log; see cache_append. */
 static inline int partition_append(struct partition *p, struct batch_builder *b, bool keep_offset)
 {
-    int64_t base;
+    bool tracks = ALOADX(&p->ps->tracks_appends) && !ALOADX(&p->cache.lost); /* a lost cache also appends a reset */
+    int64_t start = tracks ? log_end(p->main) : 0, base;
+    int err;
 
     if (GM_UNLIKELY(p->flow.bytes >= FLOW_WINDOW_BYTES))
         partition_flow_next_window(p);
@@ -434,8 +439,12 @@ static inline int partition_append(struct partition *p, struct batch_builder *b,
     if (GM_UNLIKELY(p->split.recorded_max != 0))
         partition_record_batch(p, b);
     if (GM_UNLIKELY(ALOADX(&p->cache.on) || ALOADX(&p->cache.lost)))
-        return cache_append(p, b, keep_offset);
-    return log_append(p->main, b, &base);
+        err = cache_append(p, b, keep_offset);
+    else
+        err = log_append(p->main, b, &base);
+    if (tracks && err == 0)
+        partition_note_append(p, b, start);
+    return err;
 }
 
 #endif
