@@ -314,6 +314,8 @@ void exec_hold_for(const struct exec *x, const struct partition_guard *g)
 {
     if (!x->ran_non_pop && hold_exempts(x->w->front, x->cmd))
         return;
+    if (x->s->scope == SCOPE_KEYS && !g->wrote)
+        return;
     /* A retry may find all done and write nothing: its answer vouches for the first attempt. */
     hold_note(x->w, g->main, partition_guard_end(g), g->wrote || (x->ran & (CMD_WRITE | CMD_MAY_REPLICATE)));
 }
@@ -324,8 +326,10 @@ int exec_leave(struct exec *x)
     uint32_t n = x->guards_count;
     int err;
 
-    if (n == 0)
+    if (n == 0) {
+        x->s->scope = SCOPE_UNKNOWN;
         return 0;
+    }
     if (n == 1)
         err = partition_leave(&x->guards[0]);
     else
@@ -340,6 +344,7 @@ int exec_leave(struct exec *x)
     if (w->hold != NULL && err == 0)
         for (uint32_t i = 0; i < n; i++)
             exec_hold_for(x, &x->guards[i]);
+    x->s->scope = SCOPE_UNKNOWN;
     x->guards = NULL;
     x->guards_count = 0;
     return err;
@@ -556,6 +561,8 @@ uint64_t exec_call(struct exec *x, uint64_t began)
     if (GM_UNLIKELY(x->cmd->flags & CMD_POP)) /* a crash between its replication and its reply loses the element */
         worker_request_inline_timing(INLINE_NEVER);
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
+    if (x->w->hold != NULL)
+        exec_hold_for_keys(x);
     exec_note_reads(x);
     exec_run_handler(x);
     ended = clock_ticks();

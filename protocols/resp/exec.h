@@ -79,6 +79,8 @@ bool exec_lacks_replicas(const struct exec *x, uint32_t index);
 bool exec_all_lack_followers(const struct exec *x);
 /* Leaves what was entered; the error of the append. */
 int exec_leave(struct exec *x);
+/* Before a handler, if the worker's hold has begun. A read of known keys adds the writes to them to the hold. */
+void exec_hold_for_keys(struct exec *x);
 /* Adds a partition that the command has left to the worker's hold, which has begun. */
 void exec_hold_for(const struct exec *x, const struct partition_guard *g);
 /* Adds the partition of a key to w->indexes[0..n) when it is missing, keeping order; the new n. Room for all

@@ -8,6 +8,7 @@
 #include "config/config.h"
 #include "io/periodic.h"
 #include "partition/pause.h"
+#include "partition/pending_writes.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/primary/replica_event_classes.h"
@@ -74,6 +75,7 @@ static void memory_tick(struct worker *w, struct io_timer *t)
     struct resp_front *f = CONTAINER_OF(t, struct resp_front, memory_timer);
 
     maxmemory_enforce(f);
+    partitions_track_appends(f->o.partitions, hold_covers_reads(f));
     search_cursors_expire(f->search_cursors, worker_now_us(w));
     primary_check_deposed(f);
     sentinel_announce_changes(f);
@@ -96,6 +98,7 @@ static void worker_init(struct resp_front *f, unsigned i)
     list_init(&w->monitors);
     list_init(&w->tracks);
     pause_worker_init(w);
+    hold_worker_init(w);
     rand_seed(&w->rand, clock_mono_ns() + i);
 }
 

@@ -1,15 +1,27 @@
 /* Replies that wait for the log.
  *
- * With `kv.ack: quorum` or `synced` every reply waits until its logs have reached that level up to where they
- * ended when the command ran (rule 13); with `log.fsync: always` a reply to a write waits for the sync. The
- * replies of one input call wait together: one hold over the logs it touched. Nothing to wait for is found out
- * when it is armed, and costs nothing but that.
+ * With `kv.ack: quorum` or `synced`, a reply waits until the writes that it depends on have reached that level
+ * (rule 13). For a read of known keys, these are the earlier writes to those keys. For any other command they are
+ * all earlier writes in its logs. With `log.fsync: always` a reply to a write waits for the sync. The replies of
+ * one input call wait together: one hold over the logs it touched. Nothing to wait for is found out when it is
+ * armed, and costs nothing but that.
+ *
+ * A node without a lease may never learn the outcome of a commit, so it closes the connections that wait.
  *
  * `kv.early_pop_reply` exempts pops. An element is lost if its pop reaches the next leader and its reply is never
  * sent. Followers fetch a pop while its reply waits, so any wait, even one for earlier writes, causes such losses. */
 #include "base/mem.h"
 #include "config/config.h"
-#include "protocols/resp/session.h"
+#include "partition/pending_writes.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/handlers.h"
+
+enum { LEASE_CHECK_MS = 20 };
+
+struct reply_hold {
+    struct log_hold base;
+    struct list node; /* in resp_worker.leased_holds */
+};
 
 bool hold_wanted(const struct resp_front *f)
 {
@@ -20,9 +32,30 @@ bool hold_wanted(const struct resp_front *f)
     return CONFIG_GET(cfg, kv_ack) >= CONFIG_ACK_QUORUM || CONFIG_GET(cfg, log_fsync) == CONFIG_FSYNC_ALWAYS;
 }
 
+bool hold_covers_reads(const struct resp_front *f)
+{
+    return f->o.config != NULL && CONFIG_GET(f->o.config, kv_ack) >= CONFIG_ACK_QUORUM;
+}
+
 bool hold_exempts(const struct resp_front *f, const struct command *cmd)
 {
     return cmd != NULL && (cmd->flags & CMD_POP) && f->o.config != NULL && CONFIG_GET(f->o.config, kv_early_pop_reply);
+}
+
+static void check_lease(struct worker *worker, struct io_timer *t)
+{
+    struct resp_worker *w = CONTAINER_OF(t, struct resp_worker, lease_timer);
+
+    while (!list_empty(&w->leased_holds) && !partitions_lease_ok(w->front->o.partitions))
+        log_hold_end(&LIST_ENTRY(w->leased_holds.next, struct reply_hold, node)->base, ERR_NO_LEASE);
+    if (list_empty(&w->leased_holds))
+        io_timer_stop(worker, t);
+}
+
+void hold_worker_init(struct resp_worker *w)
+{
+    list_init(&w->leased_holds);
+    io_timer_init(&w->lease_timer, check_lease);
 }
 
 /* Reads mostly have nothing to wait for: the next input call finds the hold of the last. */
@@ -30,6 +63,7 @@ static void keep(struct log_hold *h)
 {
     struct session *s = h->conn->session;
 
+    list_remove(&CONTAINER_OF(h, struct reply_hold, base)->node);
     if (s->w->spare_hold == NULL)
         s->w->spare_hold = h;
     else
@@ -42,8 +76,12 @@ void hold_begin(struct session *s)
     struct log_hold *h = w->spare_hold;
 
     CHECK(w->hold == NULL);
+    partitions_track_appends(w->front->o.partitions, hold_covers_reads(w->front));
     if (h == NULL) {
-        h = log_hold_new(s->c, &s->holds);
+        struct reply_hold *created = mem_zalloc(sizeof(*created));
+
+        h = &created->base;
+        log_hold_init(h, s->c, &s->holds);
         h->release = keep;
     } else {
         w->spare_hold = NULL;
@@ -63,14 +101,54 @@ void hold_add(struct resp_worker *w, struct log *log, int64_t end)
         log_commit_add(&w->hold->commit, log, end);
 }
 
-void hold_note(struct resp_worker *w, struct log *log, int64_t end, bool wrote)
+static bool must_wait(const struct resp_worker *w, const struct log *log, int64_t end, bool wrote)
 {
     int64_t level = CONFIG_GET(w->front->o.config, kv_ack);
 
     if (!wrote && level < CONFIG_ACK_QUORUM)
-        return;
-    if (level == CONFIG_ACK_SYNCED ? end > log_synced(log) : !log_committed(log, end))
+        return false;
+    return (level == CONFIG_ACK_SYNCED ? end > log_synced(log) : !log_committed(log, end));
+}
+
+void hold_note(struct resp_worker *w, struct log *log, int64_t end, bool wrote)
+{
+    if (must_wait(w, log, end, wrote))
         hold_add(w, log, end);
+}
+
+/* These access keys only through the commands that they call. */
+static bool calls_commands(const struct command *cmd)
+{
+    return cmd->id == COMMAND_EXEC || cmd->handler == cmd_eval || cmd->handler == cmd_evalsha || cmd->handler == cmd_fcall;
+}
+
+static void hold_for_key(struct exec *x, struct slice key)
+{
+    const struct partition_guard *g = exec_guard(x, key);
+    uint64_t hash;
+
+    CHECK(g != NULL);
+    if (g->stale || !must_wait(x->w, g->main, log_end(g->main), false))
+        return;
+    hash = key.data == g->kv.known.data && key.len == g->kv.known.len ? g->kv.known_hash : kv_key_hash(key);
+    hold_note(x->w, g->main, partition_last_write_end(g->p, hash), false);
+}
+
+void exec_hold_for_keys(struct exec *x)
+{
+    struct session *s = x->s;
+    struct command_keys keys = {.first = 1, .last = 1, .step = 1};
+
+    if (s->scope == SCOPE_LOG || calls_commands(x->cmd))
+        return;
+    if ((x->cmd->flags & (CMD_READONLY | CMD_SPAN)) != CMD_READONLY || x->guards_count == 0 || !hold_covers_reads(x->w->front) ||
+        (!x->cmd->one_key && !command_keys(x->cmd, x->argv, x->argc, &keys))) {
+        s->scope = SCOPE_LOG;
+        return;
+    }
+    s->scope = SCOPE_KEYS;
+    EACH_KEY(i, &keys)
+        hold_for_key(x, x->argv[i]);
 }
 
 void hold_arm(struct resp_worker *w)
@@ -78,6 +156,9 @@ void hold_arm(struct resp_worker *w)
     struct log_hold *h = w->hold;
 
     w->hold = NULL;
-    if (h != NULL)
-        (void)log_hold_arm(h);
+    if (h == NULL || !log_hold_arm(h) || !cluster_on(w->front))
+        return;
+    list_push_back(&w->leased_holds, &CONTAINER_OF(h, struct reply_hold, base)->node);
+    if (!io_timer_active(&w->lease_timer))
+        io_timer_start(w->worker, &w->lease_timer, LEASE_CHECK_MS, LEASE_CHECK_MS);
 }

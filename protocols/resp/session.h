@@ -70,6 +70,9 @@ enum resp_code {
         CODES
 };
 
+/* Which writes the replies to the commands of one lock acquisition depend on (hold.c). */
+enum reply_scope { SCOPE_UNKNOWN, SCOPE_KEYS, SCOPE_LOG };
+
 struct session {
     struct conn *c; /* borrowed: it owns the session */
     struct resp_worker *w;
@@ -108,6 +111,7 @@ struct session {
     uint32_t role_version_at_open; /* only a later loss of the primary role disconnects it */
     uint32_t db;
     uint8_t proto;
+    uint8_t scope;   /* enum reply_scope */
     bool restricted; /* acl_refuse is asked about each command */
     bool ctl, authenticated, in_multi, multi_failed, no_evict, no_touch;
     bool outlives_primary; /* it administers or watches the cluster: a deposed primary keeps it connected */
@@ -148,6 +152,8 @@ struct resp_worker {
     struct acl *acl;              /* owned */
     struct log_hold *hold;        /* of the input call that runs now */
     struct log_hold *spare_hold;  /* owned */
+    struct list leased_holds;     /* in a cluster: those that wait */
+    struct io_timer lease_timer;  /* runs while there are some */
     struct session *current;      /* whose input call runs now; NULL: none */
     size_t current_len;           /* bytes that it was given */
     struct buf unheard;           /* owned: the answer to a silent session, until that goes on */
@@ -282,8 +288,10 @@ void session_count_error(struct resp_worker *w, const uint8_t *text, size_t len)
 
 /* ---- promises (hold.c): replies that wait for the log (kv.ack: quorum, log.fsync: always)
  * ------------------------------- */
+void hold_worker_init(struct resp_worker *w);
 /* Whether replies may have to wait, by the configuration of this moment. */
 bool hold_wanted(const struct resp_front *f);
+bool hold_covers_reads(const struct resp_front *f); /* replies to reads, too */
 /* Everything this session writes from now on stays until hold_arm's promise is kept. One is open a worker at
  * a time. */
 void hold_begin(struct session *s);
