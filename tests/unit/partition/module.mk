@@ -4,6 +4,7 @@ check_PROGRAMS += unit-partition
 TESTS += unit-partition
 unit_partition_SOURCES = %D%/partition_test.c %D%/cache_purge_test.c %D%/evict_test.c %D%/expiry_test.c %D%/fd_exhaustion_test.c %D%/outbox_test.c %D%/lock_wait_test.c %D%/placement_test.c %D%/manifest_rebuild_test.c %D%/snapshot_test.c %D%/stalled_watermark_test.c %D%/steps.h %D%/rig.c %D%/rig.h
 unit_partition_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/partition
+unit_partition_SOURCES += %D%/pending_writes_test.c
 unit_partition_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
 unit_partition_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
 unit_partition_LDADD = $(PARTITION_LIBS) $(CRITERION_LIBS)
