@@ -126,6 +126,7 @@ struct conn_impl {
     struct conn_origin *origin; /* owned; NULL unless another node relays the client */
     const struct listener_options *after_proxy_header; /* borrowed; NULL unless that header is pending */
     size_t hard_max; /* conn_set_output_hard_max */
+    struct write_progress *progress; /* borrowed; NULL: writes are not reported */
 };
 
 static inline struct conn_impl *conn_impl(const struct conn *c)
@@ -403,6 +404,11 @@ void output_mark_dirty(struct conn_impl *c);
 void output_drop(struct conn_impl *c);
 void output_flush_last(struct conn_impl *c);
 void output_trim_pools(struct worker *w, unsigned keep);
+
+/* write_progress.c */
+/* sock_write of `len` bytes of memory, for a connection with `progress`. */
+ssize_t write_with_progress(struct conn_impl *c, struct iovec *iov, int count, size_t len, bool more);
+bool write_awaits_peer(const struct conn_impl *c); /* for the acknowledgement of reported bytes */
 
 /* listener.c */
 void listener_conn_closed(struct listener *l);

@@ -476,6 +476,13 @@ static bool after_write(struct conn_impl *c, ssize_t n, size_t asked)
     return true;
 }
 
+static inline ssize_t write_memory(struct conn_impl *c, struct iovec *iov, int count, size_t len, bool more)
+{
+    if (GM_UNLIKELY(c->progress != NULL))
+        return write_with_progress(c, iov, count, len, more);
+    return sock_write(c, iov, count, -1, 0, more);
+}
+
 /* One system call. Returns bytes, or <0 with errno; *ret_asked is what it was given. */
 static ssize_t write_some(struct conn_impl *c, size_t max, size_t *ret_asked)
 {
@@ -495,7 +502,7 @@ static ssize_t write_some(struct conn_impl *c, size_t max, size_t *ret_asked)
         return n == 0 ? -1 : n;
     }
     count = gather(c, max, iov, ret_asked, &more);
-    return sock_write(c, iov, count, -1, 0, more);
+    return write_memory(c, iov, count, *ret_asked, more);
 }
 
 /* The usual case spelt out: one buffer of memory, nothing held, all of it taken at once. False: nothing was done. */
@@ -513,7 +520,7 @@ static bool send_whole(struct conn_impl *c)
     if (len == 0 || len > OUT_BUF_KEEP)
         return false;
     iov = (struct iovec){s->mem.data, len};
-    n = sock_write(c, &iov, 1, -1, 0, false);
+    n = write_memory(c, &iov, 1, len, false);
     stat_add(&w->stats.writes, 1);
     if (GM_UNLIKELY(n != (ssize_t)len)) {
         after_write(c, n, len);
@@ -600,7 +607,7 @@ static void flush_and_follow_up(struct conn_impl *c)
             block_write(c);
             return;
         }
-        if (c->eof) {
+        if (c->eof && !write_awaits_peer(c)) {
             conn_abort(&c->pub, c->reason);
             return;
         }
@@ -611,7 +618,7 @@ static void flush_and_follow_up(struct conn_impl *c)
         shutdown(c->fd, SHUT_WR);
         c->shut = true;
         c->deadline_us = w->now_us + LINGER_US;
-        if (c->read_stopped) {
+        if (c->read_stopped && !c->eof) {
             c->read_stopped = false;
             watcher_start(w, &c->rio);
             if (c->tls != NULL)
