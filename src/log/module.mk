@@ -8,6 +8,7 @@ liblog_a_SOURCES = \
 # What a program links behind liblog.a.
 LOG_LIBS = $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS)
 liblog_a_SOURCES += %D%/page_file.c %D%/pager.c %D%/pager.h %D%/pager_private.h
+liblog_a_SOURCES += %D%/pop_outcomes.c %D%/pop_outcomes.h
 liblog_a_SOURCES += %D%/delete_replica.h
 liblog_a_SOURCES += %D%/ref.h %D%/queue_compaction.c %D%/queue_compaction.h
 liblog_a_SOURCES += %D%/detect_deleted.c %D%/detect_deleted.h
