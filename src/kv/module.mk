@@ -13,3 +13,4 @@ libkv_a_SOURCES += %D%/swap.c %D%/swap.h
 libkv_a_SOURCES += %D%/replica_events.c %D%/replica_events.h
 libkv_a_SOURCES += %D%/shared_string.h
 libkv_a_SOURCES += %D%/observer.c %D%/observer.h
+libkv_a_SOURCES += %D%/pop_records.c %D%/pop_records.h
