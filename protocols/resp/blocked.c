@@ -54,6 +54,7 @@ struct blocked {
     uint32_t served;
     uint32_t cuts; /* partition_cuts of then: the push that brought the element may be taken back */
     struct buf reply; /* in the session's protocol */
+    struct pop_ticket ticket;
     struct slow *slow; /* owned: what the slow log gets at its end; NULL: nothing */
     int proto;
     /* settling */
@@ -89,6 +90,16 @@ static void count_no_more(struct blocked *b)
 
 /* ---- ending ---- */
 
+static void put_reply(struct blocked *b, struct buf *out)
+{
+    buf_put_slice(out, buf_slice(&b->reply));
+    if (b->ticket.number == 0)
+        return;
+    pop_replies_take(b->s, &b->ticket);
+    pop_replies_seal(b->s);
+    pop_replies_confirm(b->s, 0);
+}
+
 /* The leadership has gone since it was served. A handover commits all that was appended, so the client gets its element; the hold
  * ends the connection if the pop was not committed. */
 static void write_reply_after_leading(struct blocked *b)
@@ -100,25 +111,10 @@ static void write_reply_after_leading(struct blocked *b)
         return;
     }
     hold_begin(b->s);
-    buf_put_slice(session_answer(b->s).out, buf_slice(&b->reply));
+    put_reply(b, session_answer(b->s).out);
     log_commit_since(&b->w->hold->commit, b->mark);
     hold_add(b->w, partition_main_log(p), b->popped_at + 1);
     hold_arm(b->w);
-}
-
-/* Also after the leadership or the lease was lost, because the next leader may have the pop. */
-static bool write_early_reply(struct blocked *b)
-{
-    struct resp_front *f = b->w->front;
-
-    if (!hold_exempts(f, &command_table[b->command]) || partition_cuts(partitions_get(f->o.partitions, b->served)) != b->cuts ||
-        (b->error != 0 && b->error != ERR_NOT_LEADER && b->error != ERR_NO_LEASE))
-        return false;
-    if (cluster_on(f))
-        wait_note_write(b->s, b->served, b->popped_at + 1);
-    buf_put_slice(session_answer(b->s).out, buf_slice(&b->reply));
-    conn_flush(b->s->c);
-    return true;
 }
 
 static void write_reply(struct blocked *b)
@@ -131,8 +127,6 @@ static void write_reply(struct blocked *b)
         buf_put_slice(session_answer(s).out, buf_slice(&b->reply));
         return;
     }
-    if (write_early_reply(b))
-        return;
     /* The element is taken from the list by an effect that nobody can answer for any more. */
     if (cluster_on(f) && (!partitions_lease_ok(f->o.partitions) || (b->apart && !cluster_leads(f, b->served)))) {
         conn_abort(s->c, ERR_NOT_LEADER);
@@ -150,7 +144,7 @@ static void write_reply(struct blocked *b)
     if (b->error != 0) {
         reply_err(&r, b->error);
     } else {
-        buf_put_slice(r.out, buf_slice(&b->reply));
+        put_reply(b, r.out);
         if (b->reply.len != 0 && b->reply.data[0] == '-') {
             session_count_error(b->w, b->reply.data + 1, b->reply.len - 1);
             metrics_count(f->failed, b->command, 1);
@@ -206,6 +200,7 @@ static void finish(struct blocked *b)
     s = detach(b);
     if (s != NULL)
         session_unblock(s);
+    pop_abandon(&b->ticket);
     slow_free(b->slow);
     b->slow = NULL;
     buf_fini(&b->reply);
@@ -505,7 +500,8 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
         if (propagate_wanted(c))
             propagate_end(c);
         b->popped_at = log_end(partition_main_log(partitions_get(b->w->front->o.partitions, k->index)));
-        worker_request_inline_timing(INLINE_NEVER); /* as for other pops (exec_call) */
+        if (b->ticket.number == 0)
+            worker_request_inline_timing(INLINE_NEVER); /* as for other pops (exec_call) */
         worker_post(b->w->worker, &b->mail);
     }
     return KV_SERVE_DONE;
@@ -724,6 +720,8 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
         count++;
     b = blocked_new(x, count, timeout_ms);
     b->pop = *pop;
+    b->ticket = x->pop;
+    b->pop.ticket = &b->ticket;
     b->proto = x->r.proto;
     b->slot = x->slot;
     b->on_replica = x->guards->stale;
@@ -754,6 +752,7 @@ void blocked_pop(struct exec *x, const struct command_keys *keys, struct blocked
     struct kv_ctx *to = pop->to.data != NULL ? exec_kv(x, pop->to) : NULL;
 
     pop->front = x->w->front;
+    pop->ticket = &x->pop;
     EACH_KEY(i, keys) {
         struct kv_ctx *kv = exec_kv(x, x->argv[i]);
         enum kv_type type = kv_key_type(kv, x->argv[i]);

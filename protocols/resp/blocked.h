@@ -38,6 +38,7 @@ struct blocked_pop {
     uint64_t count; /* elements at most; 0: one, told without an array */
     enum kv_end end, to_end;
     struct resp_front *front; /* set by blocked_pop */
+    struct pop_ticket *ticket; /* the same; borrowed */
     struct slice to; /* the list that the element goes to; NULL data: none */
 };
 /* Takes it now, or waits: x->outcome becomes EXEC_BLOCKED. Where nobody may wait, and with BLOCKED_NEVER, the answer is null. The

@@ -361,6 +361,7 @@ static bool flush_one(struct exec *x, struct kv_ctx *kv, uint32_t index, void *a
     (void)x;
     (void)index;
     (void)arg;
+    kv_pop_records_flush(kv, kv->db);
     if (kv_db_size(kv->kv, kv->db) != 0)
         kv_db_flush(kv);
     return true;
@@ -370,6 +371,7 @@ static bool flush_every(struct exec *x, struct kv_ctx *kv, uint32_t index, void 
 {
     uint32_t db = kv->db;
 
+    kv_pop_records_flush(kv, KV_DB_ANY);
     for (kv->db = 0; kv->db < KV_DATABASES; kv->db = kv_db_next(kv->kv, kv->db))
         flush_one(x, kv, index, arg);
     kv->db = db;

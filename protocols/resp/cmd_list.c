@@ -119,6 +119,7 @@ static void pop(struct exec *x, enum kv_end end)
         return;
     if (x->argc == 3)
         reply_array(&x->r, (size_t)count);
+    pop_record(&x->pop, kv, &(struct kv_pop){.key = x->argv[1], .type = KV_LIST, .end = end, .count = (uint64_t)count});
     CHECK(kv_list_pop_many(kv, x->argv[1], end, (uint64_t)count, reply_element, &x->r) == 0);
     if (count != 0)
         notify_removed(x->w->front, kv, NOTIFY_LIST, pop_event(end), x->argv[1]);
@@ -167,6 +168,7 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     reply_bulk(r, key);
     if (p->count != 0)
         reply_array(r, MIN_OF(p->count, len));
+    pop_record(p->ticket, kv, &(struct kv_pop){.key = key, .type = KV_LIST, .end = p->end, .count = MIN_OF(MAX_OF(p->count, 1ull), len)});
     CHECK(kv_list_pop_many(kv, key, p->end, MAX_OF(p->count, 1ull), reply_element, r) == 0);
     if (propagate_wanted(kv))
         propagate_popped(kv, p->end == KV_HEAD ? "LPOP" : "RPOP", key, MIN_OF(p->count, len));

@@ -131,6 +131,7 @@ static uint64_t pop_members(struct exec *x, uint64_t count, struct buf *members)
     kv->rand = &x->w->rand;
     kv_elements_sample(kv, x->argv[1], KV_SET, count, false, keep_member, members);
     list = exec_gathered(members, &n);
+    pop_record(&x->pop, kv, &(struct kv_pop){.key = x->argv[1], .type = KV_SET, .count = n, .members = buf_slice(members)});
     kv_set_rem(kv, x->argv[1], list, n, &removed);
     if (n != 0)
         notify_removed(x->w->front, kv, NOTIFY_SET, "spop", x->argv[1]);

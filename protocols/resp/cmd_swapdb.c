@@ -17,6 +17,7 @@ static void log_swap(struct exec *x, uint32_t a, uint32_t b)
         struct kv_ctx kv = g->kv;
 
         kv.db = database_of(f, a);
+        kv_pop_records_swap(&kv, database_of(f, a), database_of(f, b));
         if (partition_has_slots(g->p)) /* the target of a split gets the effect from its source */
             kv_db_swap(&kv, database_of(f, b));
     }

@@ -200,6 +200,7 @@ enum { COPIES_POPPED = 4 }; /* the reply and the members, each reallocated as it
 
 struct popping {
     struct reply *r;
+    struct pop_ticket *ticket;
     struct buf members;
     bool nested; /* one array per element */
 };
@@ -224,6 +225,7 @@ static void pop(struct resp_front *f, struct kv_ctx *kv, struct slice key, enum 
 
     kv_zset_walk(kv, key, end == KV_HEAD ? 0 : len - 1, count, end == KV_TAIL, pop_one, p);
     members = exec_gathered(&p->members, &n);
+    pop_record(p->ticket, kv, &(struct kv_pop){.key = key, .type = KV_ZSET, .end = end, .count = n});
     kv_elements_remove(kv, key, KV_ZSET, members, n, &n);
     notify_removed(f, kv, NOTIFY_ZSET, end == KV_HEAD ? "zpopmin" : "zpopmax", key);
     mem_free(members);
@@ -233,7 +235,7 @@ static void pop(struct resp_front *f, struct kv_ctx *kv, struct slice key, enum 
 static void pop_counted(struct exec *x, enum kv_end end)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
-    struct popping p = {.r = &x->r};
+    struct popping p = {.r = &x->r, .ticket = &x->pop};
     int64_t count = 1;
     uint64_t len, n;
     int err;
@@ -271,7 +273,7 @@ void cmd_zpopmax(struct exec *x)
 static bool take(const struct blocked_pop *b, struct kv_ctx *kv, struct slice key, struct kv_ctx *to_kv,
                  struct reply *r)
 {
-    struct popping p = {.r = r, .nested = b->count != 0};
+    struct popping p = {.r = r, .ticket = b->ticket, .nested = b->count != 0};
     uint64_t len = 0;
 
     (void)to_kv;

@@ -42,7 +42,7 @@ enum {
     CMD_SPAN = 1 << 24, /* may use every partition: visits them one after another, inside EXEC, or when it has keys too, all
                            are locked (P2) */
     CMD_OUTBOX = 1 << 25, /* writes to the outbox of a partition, and has no key that says which (outbox.h) */
-    CMD_POP = 1 << 26, /* removes elements that then exist only in its reply (kv.early_pop_reply) */
+    CMD_POP = 1 << 26, /* removes elements that then exist only in its reply (pop_replies.h) */
 };
 
 enum {

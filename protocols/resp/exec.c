@@ -312,8 +312,6 @@ static void prefetch_keys(struct exec *x, const struct command_keys *keys)
 
 void exec_hold_for(const struct exec *x, const struct partition_guard *g)
 {
-    if (!x->ran_non_pop && hold_exempts(x->w->front, x->cmd))
-        return;
     if (x->s->scope == SCOPE_KEYS && !g->wrote)
         return;
     /* A retry may find all done and write nothing: its answer vouches for the first attempt. */
@@ -344,6 +342,8 @@ int exec_leave(struct exec *x)
     if (w->hold != NULL && err == 0)
         for (uint32_t i = 0; i < n; i++)
             exec_hold_for(x, &x->guards[i]);
+    if (GM_UNLIKELY(x->s->pops != NULL))
+        pop_replies_confirm(x->s, err);
     x->s->scope = SCOPE_UNKNOWN;
     x->guards = NULL;
     x->guards_count = 0;
@@ -551,20 +551,32 @@ void exec_note_reads(struct exec *x)
     }
 }
 
+static void run_pop(struct exec *x)
+{
+    if (x->w->hold == NULL) /* the pop is not recorded, so a crash between its replication and its reply loses the element */
+        worker_request_inline_timing(INLINE_NEVER);
+    x->pop = pop_ticket_for(x);
+    exec_run_handler(x);
+    pop_replies_take(x->s, &x->pop);
+    x->pop.front = NULL;
+}
+
 uint64_t exec_call(struct exec *x, uint64_t began)
 {
     size_t mark = x->r.out->len;
     uint64_t ended;
 
     x->ran |= x->cmd->flags;
-    x->ran_non_pop |= !(x->cmd->flags & CMD_POP);
-    if (GM_UNLIKELY(x->cmd->flags & CMD_POP)) /* a crash between its replication and its reply loses the element */
-        worker_request_inline_timing(INLINE_NEVER);
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
     if (x->w->hold != NULL)
         exec_hold_for_keys(x);
     exec_note_reads(x);
-    exec_run_handler(x);
+    if (GM_UNLIKELY(x->cmd->flags & CMD_POP))
+        run_pop(x);
+    else
+        exec_run_handler(x);
+    if (GM_UNLIKELY(x->s->pops != NULL) && !x->in_exec)
+        pop_replies_seal(x->s);
     ended = clock_ticks();
     if (GM_UNLIKELY(x->r.starved)) {
         x->r.starved = false;

@@ -8,6 +8,7 @@
 #define GM_RESP_EXEC_H
 
 #include "base/check.h"
+#include "protocols/resp/pop_replies.h"
 #include "protocols/resp/session.h"
 
 enum exec_outcome {
@@ -32,7 +33,6 @@ struct exec {
     bool pushed;  /* what it answers are pushes, as those of SUBSCRIBE: CLIENT REPLY holds none of them back */
     bool unknown; /* set by leaving: something is in the log that cannot be answered for */
     bool error_counted; /* a script answers the error of one of its commands, which errorstats has already */
-    bool ran_non_pop;   /* one of the commands so far lacks CMD_POP */
     enum exec_outcome outcome;
     size_t error_at; /* exec_each_partition: where its error begins */
     uint32_t slot;   /* in a cluster: of its keys */
@@ -40,6 +40,7 @@ struct exec {
     const struct outbox_scope *outbox; /* of a CMD_OUTBOX within EXEC or a script (cmd_outbox.h) */
     struct slice shared; /* the reply that is added after the partition is left (exec_reply_value) */
     void *shared_ref;    /* counted: keeps `shared` valid; NULL: there is no such reply */
+    struct pop_ticket pop; /* for the handler of a CMD_POP */
     struct config_waiter *config_waiter; /* of a CONFIG SET that may block (admin/config_commit.h) */
 };
 

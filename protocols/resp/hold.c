@@ -6,10 +6,7 @@
  * one input call wait together: one hold over the logs it touched. Nothing to wait for is found out when it is
  * armed, and costs nothing but that.
  *
- * A node without a lease may never learn the outcome of a commit, so it closes the connections that wait.
- *
- * `kv.early_pop_reply` exempts pops. An element is lost if its pop reaches the next leader and its reply is never
- * sent. Followers fetch a pop while its reply waits, so any wait, even one for earlier writes, causes such losses. */
+ * A node without a lease may never learn the outcome of a commit, so it closes the connections that wait. */
 #include "base/mem.h"
 #include "config/config.h"
 #include "partition/pending_writes.h"
@@ -35,11 +32,6 @@ bool hold_wanted(const struct resp_front *f)
 bool hold_covers_reads(const struct resp_front *f)
 {
     return f->o.config != NULL && CONFIG_GET(f->o.config, kv_ack) >= CONFIG_ACK_QUORUM;
-}
-
-bool hold_exempts(const struct resp_front *f, const struct command *cmd)
-{
-    return cmd != NULL && (cmd->flags & CMD_POP) && f->o.config != NULL && CONFIG_GET(f->o.config, kv_early_pop_reply);
 }
 
 static void check_lease(struct worker *worker, struct io_timer *t)

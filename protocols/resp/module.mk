@@ -209,3 +209,4 @@ libresp_a_SOURCES += \
 	%D%/search/call.c %D%/search/cmd_index.c %D%/search/cmd_index_info.c %D%/search/cmd_query.c \
 	%D%/search/cmd_search_config.c %D%/search/cursors.c %D%/search/lookup.c %D%/search/private.h \
 	%D%/search/result_reply.c %D%/search/search.h
+libresp_a_SOURCES += %D%/pop_replies.c %D%/pop_replies.h %D%/pop_return.c %D%/pop_return.h

@@ -23,6 +23,7 @@ struct search_service;
 struct topology_store;
 struct partition_guard;
 struct partitions;
+struct pop_outcomes;
 struct workers;
 struct resp_front;
 
@@ -58,6 +59,10 @@ struct resp_options {
     /* The connections to other nodes (bus_links), for CLUSTER LINKS; NULL: none. Any worker. */
     unsigned (*links)(void *arg, struct bus_link_info *ret, unsigned max);
     void *links_arg;
+    struct pop_outcomes *pop_outcomes; /* borrowed; NULL: pops are not recorded (pop_replies.h) */
+    /* A recorded pop of this partition has got its final outcome. Any worker. */
+    void (*pop_ended)(void *arg, uint32_t partition);
+    void *pop_ended_arg;
 };
 
 /* 0 or ERR_*. *options is copied. */

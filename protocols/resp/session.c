@@ -128,6 +128,7 @@ static void session_closed(struct conn *c, int reason)
     monitor_end(s);
     tracking_end(s);
     log_holds_drop(&s->holds);
+    pop_replies_close(s);
     cluster_retry_free(s);
     blocked_abandon(s);
     wait_forget(s); /* a wait borrowed from it */
@@ -164,14 +165,17 @@ static void session_hangup(struct conn *c)
         conn_abort(c, ERR_CLOSED);
 }
 
-static void session_writable(struct conn *c)
+void session_resume_full(struct session *s)
 {
-    struct session *s = c->session;
-
     if (s->full) {
         s->full = false;
-        conn_resume_input(c);
+        conn_resume_input(s->c);
     }
+}
+
+static void session_writable(struct conn *c)
+{
+    session_resume_full(c->session);
 }
 
 static void session_tick(struct conn *c, uint64_t now_us)
@@ -262,7 +266,7 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
         int err;
 
         w->hears_busy = false;
-        if (GM_UNLIKELY(conn_output_full(c))) {
+        if (GM_UNLIKELY(conn_output_full(c) || (s->pops != NULL && pop_replies_are_full(s)))) {
             /* Input would be gathered meanwhile, which is too much memory for a stranger. */
             if (s->login.pending != NULL || (s->sentinel_port && !s->authenticated)) {
                 conn_abort(c, ERR_LIMIT);
@@ -374,8 +378,6 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
         tracking_note_eviction(s);
     if (GM_UNLIKELY(w->hold != NULL))
         hold_arm(w);
-    if (GM_UNLIKELY(hold_exempts(w->front, s->last_command)))
-        conn_flush(c); /* before a follower fetches the pop */
     if (GM_UNLIKELY(__atomic_load_n(&w->front->limits.output_was_set, __ATOMIC_RELAXED)))
         session_check_output(s);
     return n;

@@ -94,6 +94,7 @@ struct session {
     struct list monitoring;      /* linked in the worker's: MONITOR */
     struct list paused;          /* the same: CLIENT PAUSE holds it back */
     struct write_throttle *throttle; /* owned; NULL unless its input waits for replicas */
+    struct pop_replies *pops;    /* owned: replies to pops that have not left; NULL: none */
     struct list holds;           /* log_hold.node: replies that wait for the log */
     uint32_t channels, patterns, shard_channels;
     char *name, *lib_name, *lib_ver, *user; /* owned, NULL when unset; user NULL: "default" */
@@ -261,6 +262,8 @@ static inline bool session_is_trusted(const struct session *s)
 /* Input is paused until session_unblock; the command's reply is written by whoever calls it. */
 void session_block(struct session *s);
 void session_unblock(struct session *s);
+/* Resumes input if it was paused because too many replies wait. */
+void session_resume_full(struct session *s);
 /* The session of a connection that may be gone. */
 struct session *session_find(struct resp_worker *w, uint64_t conn_id);
 /* Fills the callbacks of a conn_ops. */
@@ -298,8 +301,6 @@ void hold_begin(struct session *s);
 /* After a partition was left: the reply depends on this log's end. */
 void hold_note(struct resp_worker *w, struct log *log, int64_t end, bool wrote);
 void hold_add(struct resp_worker *w, struct log *log, int64_t end); /* also if it appears to be committed */
-/* Whether the reply to this command waits for no log (kv.early_pop_reply). `cmd` may be NULL. */
-bool hold_exempts(const struct resp_front *f, const struct command *cmd);
 /* Ends the input call: the hold goes on its own. */
 void hold_arm(struct resp_worker *w);
 

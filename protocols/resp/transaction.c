@@ -53,6 +53,7 @@ struct transaction {
     uint32_t watch_count; /* atomic: a large EXEC runs on another thread */
     uint32_t last_select; /* position of the last queued SELECT, from 1; 0: none */
     bool configures;      /* a CONFIG SET is queued */
+    bool writes_more;     /* a script is queued, or a command other than a pop that may write */
     uint32_t home; /* with CMD_OUTBOX (cmd_outbox.h) */
     int64_t now_ms;  /* the time of its keys, when it runs in pieces or beside the worker; 0: not yet */
     int64_t time_us; /* what TIME says while it runs; 0: nobody has asked */
@@ -196,7 +197,7 @@ static void queue_clear(struct session *s)
     tx->bytes = 0;
     tx->flags = 0;
     tx->last_select = 0;
-    tx->configures = false;
+    tx->configures = tx->writes_more = false;
     tx->now_ms = tx->time_us = 0;
     if (tx->cap > 64) {
         mem_free(tx->queue);
@@ -256,6 +257,11 @@ void transaction_drop(struct session *s)
     leave_multi(s);
     unwatch(s);
     transaction_trim(s);
+}
+
+bool transaction_only_pops(const struct session *s)
+{
+    return s->tx != NULL && !s->tx->writes_more;
 }
 
 uint32_t transaction_flags(const struct session *s)
@@ -397,6 +403,7 @@ void transaction_queue(struct exec *x)
     if (x->cmd->id == COMMAND_SELECT)
         tx->last_select = tx->count;
     tx->configures |= x->cmd->id == COMMAND_CONFIG_SET;
+    tx->writes_more |= !(x->cmd->flags & CMD_POP) && (x->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE | CMD_OUTBOX | CMD_ENTERS));
     tx->flags |= script_command_flags(x->w, x->cmd, x->argv) | (x->cmd->flags & CMD_WALKS);
     *q = (struct queued){.cmd = x->cmd, .argc = x->argc};
     if (bytes >= OFFLOAD_BYTES)

@@ -16,6 +16,7 @@
 void transaction_drop(struct session *s);
 /* Of all commands that are queued, CMD_…. */
 uint32_t transaction_flags(const struct session *s);
+bool transaction_only_pops(const struct session *s); /* it has no other writes and no scripts */
 /* SWAPDB has given the index of each database to its heir: watches go along, or count as changed. */
 void transaction_swapped(struct session *s, const uint8_t next_owners[KV_DATABASES]);
 /* EXEC runs in pieces: some command of it waits for others than partitions, and it comes again. */
