@@ -26,6 +26,7 @@
 #include "server/cluster_listing.h"
 #include "server/internal.h"
 #include "server/topic_backed_streams.h"
+#include "server/pops/pops.h"
 #include "server/topic_to_keys/sink.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
@@ -97,6 +98,9 @@ static const struct verb {
     {{"binding", "create"}, 3, 64, true, false, .handle = NULL},
     {{"binding", "delete"}, 3, 64, true, false, .handle = NULL},
     {{"outbox"}, 0, 0, false, false, .handle = admin_outbox},
+    {{"pops", "list"}, 0, 1, true, false, .handle = admin_pops_list}, /* it shows the names of keys */
+    {{"pops", "restore"}, 0, 1, true, false, .handle = admin_pops_restore},
+    {{"pops", "discard"}, 0, 1, true, false, .handle = admin_pops_discard},
     {{"connections"}, 0, 0, false, true, .handle = admin_connections},
     {{"consumers"}, 0, 1, false, false, .list = admin_consumers},
     {{"definitions", "export"}, 0, 1, true, false, .handle = admin_definitions_export},
