@@ -41,6 +41,7 @@
 #include "server/link/link.h"
 #include "server/topology_events_push.h"
 #include "server/internal.h"
+#include "server/pops/pops.h"
 #include "server/listeners.h"
 #include "server/lost_manifest.h"
 #include "server/synced_partitions.h"
@@ -557,6 +558,7 @@ static void role_changed(void *arg, uint32_t partition, bool leader)
     if (leader) {
         server_leads(s, partition);
         resp_front_became_leader(s->resp, partition);
+        pops_examine(s, partition);
     } else {
         resp_front_role_changed(s->resp, partition);
     }
@@ -674,6 +676,7 @@ void server_leave_cluster(struct server *s)
     /* Clients are told where to go on by those who lead then, instead of by a failure. */
     if (s->internal->replicating)
         replication_leave(s->internal->replication, HAND_OVER_MS);
+    pops_await_questions(s);
     search_service_stop(s->search);
     if (s->internal->replicating)
         connectivity_stop(s->internal->connectivity);

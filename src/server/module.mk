@@ -91,6 +91,9 @@ libserver_a_SOURCES += \
 	%D%/link/create.c %D%/link/follow.c %D%/link/link.c %D%/link/link.h %D%/link/nodes.c %D%/link/peer.c \
 	%D%/link/private.h %D%/link/serve_nodes.c %D%/link/serve_peer.c %D%/link/status.c %D%/link/switch.c \
 	%D%/link/hold_consumers.c %D%/link/repair.c %D%/link/take_point.c
+libserver_a_SOURCES += \
+	%D%/pops/ask_origin.c %D%/pops/pops.h %D%/pops/private.h %D%/pops/settle.c %D%/pops/subcommands.c \
+	%D%/pops/threads.c %D%/pops/undecided.c %D%/findings/pops.c
 libserver_a_SOURCES += %D%/key_transfer/key_transfer.h %D%/key_transfer/transfer_participant.c \
 	%D%/key_transfer/transfer_request.c %D%/key_transfer/transfer_source.c
 libserver_a_SOURCES += \

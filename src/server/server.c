@@ -71,6 +71,7 @@
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
 #include "server/outbox/outbox.h"
+#include "server/pops/pops.h"
 #include "server/readiness.h"
 #include "server/sentinel_listeners.h"
 #include "server/topic_to_keys/sink.h"
@@ -421,6 +422,7 @@ static int open_engines(struct server *s)
         diag_error("the logs cannot be opened", "dir=%s err=\"%s\"", s->config->node_data_dir, err_text(err));
         return err;
     }
+    pops_open(s);
     if (!server_is_clustered(s)) {
         err = server_check_topology(s);
         if (err == 0 && log_store_incomplete(s->logs))
@@ -548,6 +550,7 @@ static int open_fronts(struct server *s)
     layout_open(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
+    pops_configure_front(s, &resp);
     resp.search = s->search = search_service_new(&(struct search_service_options){
         s->workers, s->partitions, s->topology, s->bus, s->config, server_document_deleted, s});
     err = resp_front_new(&resp, &s->resp);
@@ -691,6 +694,7 @@ static int become_ready(struct server *s)
     server_events_start(s);
     sinks_start(s->sinks);
     captures_start(s);
+    pops_start(s);
     if (server_is_clustered(s)) {
         resp_front_settings_changed(s->resp); /* what came in a snapshot, or before this node was in a cluster */
         server_cluster_ready(s);
@@ -899,6 +903,7 @@ static void stop(struct server *s)
     splits_stop(s);
     topic_mover_stop(s);
     tiering_stop(s);
+    pops_stop(s);
     node_queries_stop(s->queries);
     server_policies_stop(s->internal->policies);
     captures_stop(s);
@@ -948,6 +953,7 @@ static void stop(struct server *s)
     topic_mover_free(s);
     tiering_free(s);
     captures_free(s);
+    pops_free(s);
     if (s->logs != NULL)
         log_store_close(s->logs);
     for (unsigned i = 0; i < s->listener_count; i++)

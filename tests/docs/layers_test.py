@@ -90,6 +90,7 @@ PUBLIC = {
     "src/server/common": "context json_table lost_partitions spool system_limits time_argument",
     "src/server/outbox": "outbox",
     "src/server/status": "kafka_groups node_history node_query status",
+    "src/server/pops": "pops",
     "src/server/topic_to_keys": "sink",
     "src/server/cdc": "capture",
     "src/server/key_transfer": "key_transfer",

@@ -75,6 +75,7 @@ struct server {
     struct links *links; /* NULL without cluster.link_listen */
     struct monitor *monitor;
     struct node_queries *queries;
+    struct pops *pops;
     struct search_service *search;
     struct shovels *shovels;
     struct sinks *sinks;

@@ -48,6 +48,9 @@
 #define ADVICE_CERTIFICATE "renew it, then send SIGHUP (systemctl reload gomsgd)"
 #define ADVICE_QUEUE_STUCK                                                                                   \
     "restart the consumers that hang, which requeues their messages; see gomsgctl consumer list"
+#define ADVICE_POPS_UNDECIDED                                                                                \
+    "a node that is down settles its pops when it returns; otherwise, see gomsgctl pops list; to put the "   \
+    "elements back, which repeats those that a client did receive, run gomsgctl pops restore"
 #define ADVICE_GROUP_STUCK                                                                                   \
     "restart that member; if it fails on one record, stop the group and skip the record with gomsgctl "      \
     "group reset GROUP TO TOPIC:PARTITION"

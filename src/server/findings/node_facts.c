@@ -4,6 +4,7 @@
 #include "io/tls.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "server/findings/private.h"
+#include "server/pops/pops.h"
 #include "server/tiering/tiering.h"
 
 struct first_expiry {
@@ -60,6 +61,7 @@ json_t *node_facts(struct server *s)
         tls_each_certificate(
             s->tls, note_certificate,
             &(struct first_expiry){clock_wall_ms() / 1000 + CERTIFICATE_WARNING_DAYS * 86400, facts});
+    json_object_set_new(facts, "undecided_pops", json_integer((json_int_t)pops_undecided_count(s)));
     if (lacks_disk(s))
         json_object_set_new(facts, "largest", largest_logs(s));
     if (tiering_recent_failure(s, &failure))

@@ -88,6 +88,7 @@ void diagnosis_run(struct diagnosis *q);
 #include "server/findings/subjects.def"
 #undef X
 void diagnose_startup(struct diagnosis *q);
+void diagnose_pops(struct diagnosis *q);
 void diagnose_reach(struct diagnosis *q);
 void diagnose_partitions(struct diagnosis *q); /* needs no node statistics */
 

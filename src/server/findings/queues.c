@@ -159,6 +159,7 @@ void diagnose_queues(struct diagnosis *q)
     if (!q->has_majority ||
         partitions_are_standby(q->server->partitions)) /* its consumers are on the source */
         return;
+    diagnose_pops(q);
     api_counts_ask(q->server, NULL, 0, &counts);
     check_progress(q, &counts);
     queues = server_heaviest_queues(q->server, &counts, backlog_score, NAMED_MAX + 1);

@@ -209,6 +209,15 @@ static struct query_queue *queue_for(struct node_queries *a, struct slice query)
     return is_write(query) ? &a->writes : &a->reports;
 }
 
+static void answer_at_once(struct node_queries *a, struct bus_request *request, struct slice query)
+{
+    struct buf answer = {0};
+    int err = report(a, query, &answer);
+
+    bus_reply(a->bus, request, err, buf_slice(&answer));
+    buf_fini(&answer);
+}
+
 static void on_query(void *arg, const struct bus_peer *from, struct bus_request *request,
                      struct slice payload)
 {
@@ -219,6 +228,10 @@ static void on_query(void *arg, const struct bus_peer *from, struct bus_request 
     (void)from;
     if (request == NULL)
         return;
+    if (payload.len != 0 && payload.data[0] == API_QUERY_POP_OUTCOMES) { /* also while the node stops */
+        answer_at_once(a, request, payload);
+        return;
+    }
     mutex_lock(&queue->lock);
     if (!service_thread_is_stopping(&queue->thread) && queue->waiting < QUERIES_MAX &&
         __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY) {

@@ -16,6 +16,8 @@
  *   API_QUERY_LISTING  server/cluster_listing.c        JSON
  *   API_QUERY_CONSOLE  console.h                       JSON
  *   API_QUERY_SHOVELS  server/shovel/manager.c         JSON
+ *   API_QUERY_POPS     server/pops/private.h           the same
+ *   API_QUERY_POP_OUTCOMES  server/pops/ask_origin.c   the same; its handler must not block
  *   API_QUERY_CONSOLE_WRITE  console_write.c           the same */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
@@ -38,6 +40,8 @@ enum api_query {
     API_QUERY_LISTING,
     API_QUERY_CONSOLE_WRITE,
     API_QUERY_SHOVELS,
+    API_QUERY_POPS,
+    API_QUERY_POP_OUTCOMES,
     API_QUESTIONS
 };
 
