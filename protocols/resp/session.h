@@ -70,6 +70,9 @@ enum resp_code {
         CODES
 };
 
+/* Which writes the replies to the commands of one lock acquisition depend on (hold.c). */
+enum reply_scope { SCOPE_UNKNOWN, SCOPE_KEYS, SCOPE_LOG };
+
 struct session {
     struct conn *c; /* borrowed: it owns the session */
     struct resp_worker *w;
@@ -91,6 +94,7 @@ struct session {
     struct list monitoring;      /* linked in the worker's: MONITOR */
     struct list paused;          /* the same: CLIENT PAUSE holds it back */
     struct write_throttle *throttle; /* owned; NULL unless its input waits for replicas */
+    struct pop_replies *pops;    /* owned: replies to pops that have not left; NULL: none */
     struct list holds;           /* log_hold.node: replies that wait for the log */
     uint32_t channels, patterns, shard_channels;
     char *name, *lib_name, *lib_ver, *user; /* owned, NULL when unset; user NULL: "default" */
@@ -108,6 +112,7 @@ struct session {
     uint32_t role_version_at_open; /* only a later loss of the primary role disconnects it */
     uint32_t db;
     uint8_t proto;
+    uint8_t scope;   /* enum reply_scope */
     bool restricted; /* acl_refuse is asked about each command */
     bool ctl, authenticated, in_multi, multi_failed, no_evict, no_touch;
     bool outlives_primary; /* it administers or watches the cluster: a deposed primary keeps it connected */
@@ -148,6 +153,8 @@ struct resp_worker {
     struct acl *acl;              /* owned */
     struct log_hold *hold;        /* of the input call that runs now */
     struct log_hold *spare_hold;  /* owned */
+    struct list leased_holds;     /* in a cluster: those that wait */
+    struct io_timer lease_timer;  /* runs while there are some */
     struct session *current;      /* whose input call runs now; NULL: none */
     size_t current_len;           /* bytes that it was given */
     struct buf unheard;           /* owned: the answer to a silent session, until that goes on */
@@ -255,6 +262,8 @@ static inline bool session_is_trusted(const struct session *s)
 /* Input is paused until session_unblock; the command's reply is written by whoever calls it. */
 void session_block(struct session *s);
 void session_unblock(struct session *s);
+/* Resumes input if it was paused because too many replies wait. */
+void session_resume_full(struct session *s);
 /* The session of a connection that may be gone. */
 struct session *session_find(struct resp_worker *w, uint64_t conn_id);
 /* Fills the callbacks of a conn_ops. */
@@ -282,16 +291,16 @@ void session_count_error(struct resp_worker *w, const uint8_t *text, size_t len)
 
 /* ---- promises (hold.c): replies that wait for the log (kv.ack: quorum, log.fsync: always)
  * ------------------------------- */
+void hold_worker_init(struct resp_worker *w);
 /* Whether replies may have to wait, by the configuration of this moment. */
 bool hold_wanted(const struct resp_front *f);
+bool hold_covers_reads(const struct resp_front *f); /* replies to reads, too */
 /* Everything this session writes from now on stays until hold_arm's promise is kept. One is open a worker at
  * a time. */
 void hold_begin(struct session *s);
 /* After a partition was left: the reply depends on this log's end. */
 void hold_note(struct resp_worker *w, struct log *log, int64_t end, bool wrote);
 void hold_add(struct resp_worker *w, struct log *log, int64_t end); /* also if it appears to be committed */
-/* Whether the reply to this command waits for no log (kv.early_pop_reply). `cmd` may be NULL. */
-bool hold_exempts(const struct resp_front *f, const struct command *cmd);
 /* Ends the input call: the hold goes on its own. */
 void hold_arm(struct resp_worker *w);
 
