@@ -4,7 +4,7 @@
  *     copying   what queues in memory hold goes to the successor while the partition still serves (rule 18)
  *     parking   as work: who enters waits from now on, and the HANDOVER record goes into the main log
  *     carrying  the rest of those queues, and what of them is live
- *     draining  every in-sync member has reached the end of every log; given up after 200 ms. Where answers wait for a sync, the successor has synced it too (rule 12e); given up after 2 s
+ *     draining  every log is committed, and the successor has all of it; given up after 200 ms. Where answers wait for a sync, the successor has synced it too (rule 12e); given up after 2 s
  *     sent      the record's compare-and-set is proposed: from here on only a definite refusal lets this node go on. Without an answer it may be applied yet, also when the lease has ended and come back: so the same is
  *               proposed again, since only one of them can be applied, and the partition stays parked until the topology says who leads. Who is parked does not wait for that without a lease
  *     ended     the topology moved the leadership (a step follows, which wakes the parked), or work opens the partition again
@@ -21,6 +21,7 @@
 
 #define DRAIN_US 200000
 #define DRAIN_SYNCED_US 2000000 /* disks are waited for (fsync_before_isr_join.c) */
+#define LATE_MEMBER_US 10000
 #define AGAIN_US 100000
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */
 #define CARRY_TIMEOUT_MS 5000  /* of one such piece */
@@ -255,6 +256,7 @@ static void send(struct rpart *part)
         return;
     }
     h->version = tp->version;
+    ASTORE(&part->left_on_isr, majority_isr_offset(part->main));
     enter(h, SENT);
     propose(part, tp);
 }
@@ -301,6 +303,12 @@ static bool drained(struct rpart *part)
     return true;
 }
 
+/* A later WAIT on this node can count only the members that have the main log now. */
+static bool awaits_late_member(const struct rpart *part, uint64_t now)
+{
+    return now - part->handover->since_us < LATE_MEMBER_US && majority_is_enabled(part) && majority_isr_offset(part->main) < log_end(part->main->log);
+}
+
 static bool successor_has_synced(struct rpart *part, uint64_t now)
 {
     struct handover *h = part->handover;
@@ -326,7 +334,7 @@ void handover_progress(struct rpart *part)
     case RESUMING:
         break;
     case DRAINING:
-        if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now))
+        if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now) && !awaits_late_member(part, now))
             send(part);
         else if (now - h->since_us > (rpart_is_single_copy(part) || h->awaited_fsync ? DRAIN_SYNCED_US : DRAIN_US))
             resume_held_up(part, "in-sync replicas did not catch up in time");

@@ -74,6 +74,11 @@ static int64_t reached_within(const struct rlog *l, struct lag_bound bound, enum
     return ascending[MIN_OF(bound.allowance, n - 1)];
 }
 
+int64_t majority_isr_offset(const struct rlog *l)
+{
+    return reached_within(l, (struct lag_bound){l->part->rec.insync | l->part->pending, 0}, IN_MEMORY);
+}
+
 /* The ISR with the followers that are about to join it. */
 static uint32_t next_insync(struct rlog *l, uint64_t now)
 {
@@ -135,7 +140,7 @@ static int64_t majority_offset(struct rlog *l, enum copy copy, uint64_t now)
     offset = INT64_MAX;
     for (size_t i = 0; i < ARRAY_LEN(bounds); i++)
         offset = MIN_OF(offset, reached_within(l, bounds[i], copy));
-    on_all = reached_within(l, (struct lag_bound){rec->insync | part->pending, 0}, IN_MEMORY);
+    on_all = majority_isr_offset(l);
     return on_all < majority_isr_floor(l) ? MIN_OF(offset, on_all) : offset;
 }
 
@@ -179,7 +184,7 @@ void majority_watch_late_members(struct rlog *l, uint64_t now)
     received = majority_offset(l, IN_MEMORY, now);
     if (received <= covered)
         return;
-    if (reached_within(l, (struct lag_bound){part->rec.insync, 0}, IN_MEMORY) < log_hw(l->log)) {
+    if (majority_isr_offset(l) < log_hw(l->log)) {
         (void)log_request_synced(l->log, log_end(l->log)); /* a member has been left behind already */
         return;
     }

@@ -173,6 +173,7 @@ struct rpart {
     struct mutex wait_mutex; /* also held to replace `followers`, and by other threads that read them */
     struct list waiters;    /* of struct replication_waiter, under wait_mutex */
     uint32_t waiter_count;  /* atomic */
+    int64_t left_on_isr;    /* atomic: how much of the main log the whole ISR had at this node's last handover */
     uint32_t insync_seen;   /* atomic copy of rec.insync for replication_acked */
 };
 
@@ -636,6 +637,7 @@ unsigned majority_wanted_allowance(const struct rpart *part, uint32_t insync);
 int64_t majority_isr_floor(struct rlog *l); /* every ISR member must have the records below it */
 int64_t majority_fsynced_offset(struct rlog *l, uint64_t now); /* may be committed and synced; 0: nothing new */
 bool majority_bound_holds(struct rpart *part, struct lag_bound bound); /* in all logs; if not, the members are asked to fsync */
+int64_t majority_isr_offset(const struct rlog *l); /* how much of it the whole ISR has */
 void majority_watch_late_members(struct rlog *l, uint64_t now); /* after the high watermark was updated */
 void majority_soon(struct repl_shard *r, uint64_t now);
 

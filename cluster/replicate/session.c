@@ -414,6 +414,7 @@ static void end_request(struct session *s)
         if (f->fresh)
             end_subscription(part, f, slot);
         insync_joined(part, f);
+        handover_progress(part);
     }
 }
 

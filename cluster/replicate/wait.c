@@ -25,6 +25,13 @@ uint32_t replication_acked(struct replication *all, struct partition *p, int64_t
     return n;
 }
 
+int64_t replication_left_on_isr(struct replication *all, const struct partition *p)
+{
+    const struct rpart *part = rpart_at(all, partition_index(p));
+
+    return part == NULL ? 0 : ALOAD(&part->left_on_isr);
+}
+
 static void deliver(struct worker *w, struct mail *m)
 {
     struct replication_waiter *waiter = CONTAINER_OF(m, struct replication_waiter, mail);

@@ -175,7 +175,14 @@ struct replica_wait {
     struct watched_partition watched[];
 };
 
-/* Where another node leads by now, the whole in-sync set has what is committed. */
+/* Where another node leads by now: how many ISR members may lack the committed write. */
+static uint32_t unknown_copies(const struct replica_wait *w, const struct watched_partition *wp)
+{
+    const struct topo_partition *record = topo_partition_at(topology_view(w->topology), wp->wrote.partition);
+
+    return record == NULL || wp->wrote.end <= replication_left_on_isr(w->replication, wp->p) ? 0 : record->lag_allowance;
+}
+
 static uint32_t count_copies(const struct replica_wait *w, const struct watched_partition *wp)
 {
     const struct topo_partition *record;
@@ -185,7 +192,7 @@ static uint32_t count_copies(const struct replica_wait *w, const struct watched_
     record = topo_partition_at(topology_view(w->topology), wp->wrote.partition);
     if (w->aof || record == NULL || log_hw(partition_main_log(wp->p)) < wp->wrote.end)
         return 0;
-    return MAX_OF((uint32_t)topo_insync(record).count, 1u) - 1;
+    return (uint32_t)MAX_OF((int)topo_insync(record).count - 1 - (int)unknown_copies(w, wp), 0);
 }
 
 static bool has_left(const struct partition *p)
@@ -257,6 +264,9 @@ static bool is_in_vain(const struct replica_wait *w)
 {
     for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++) {
         if (may_be_lost(&wp->wrote, wp->p) && !is_enough(w, copies_of_keys(w, wp)))
+            return true;
+        if (partition_role(wp->p) == PARTITION_FOLLOWER && unknown_copies(w, wp) != 0 &&
+            log_hw(partition_main_log(wp->p)) >= wp->wrote.end && !is_enough(w, copies_of_keys(w, wp)))
             return true;
         if (w->aof && has_left(wp->p) &&
             (copies_of_keys(w, wp).followers < w->replicas || !is_enough(w, copies_of_entries(w, wp))))
