@@ -283,10 +283,6 @@ kv:
   # auto: synced, but leader in cache mode and with log.fsync never. Reloadable, the same on all
   # nodes
   ack: auto
-  # Answer pops (BRPOP, LPOP, ZPOPMIN and similar) without waiting for kv.ack, so that a failover
-  # repeats a job instead of losing it; recommended for Celery and Sidekiq. Reloadable, the same on
-  # all nodes
-  early_pop_reply: false
   # log: keys are persisted to disk; none: cache mode, which keeps keys only in the memory of their
   # replicas. Reloadable, the same on all nodes
   persistence: log

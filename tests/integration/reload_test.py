@@ -306,7 +306,6 @@ OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (
 OF_BUDGETS += ["diag.stall_after"]  # ops/incidents_test.py
 OF_ACK_LEVELS = ["amqp.quorum_queue_ack", "kafka.standalone_fsync"]  # cluster/ack_synced_test.py
 OF_ACK_LEVELS += ["log.ack_level", "amqp.early_transient_confirm"]  # cluster/ack_synced_test.py
-OF_ACK_LEVELS += ["kv.early_pop_reply"]  # resp/early_pop_reply_test.py
 OF_REQUEUE_ORDER = ["amqp.quorum_requeue_order"]  # tests/released/migration_test.py
 OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py
 OF_QUEUES = ["amqp.non_durable_queues", "amqp.queue_leader_locator"]  # amqp/non_durable_failover_test.py, cluster/placement_test.py
