@@ -56,7 +56,7 @@ void loss_note_restore(uint64_t backup_start_ns)
 
 bool loss_is_allowed(enum ack_level level, uint64_t sent_ns, uint64_t acknowledged_ns)
 {
-    if (world.fsync_always)
+    if (world.fsync_always || (world.default_acks && level == ACK_QUORUM))
         level = ACK_SYNCED;
     for (const struct period *p = periods; p < periods + count; p++) {
         if (level <= p->highest && sent_ns <= p->to_ns && acknowledged_ns >= p->from_ns)

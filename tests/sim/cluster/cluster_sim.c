@@ -12,6 +12,7 @@
  *                      "standby" adds a second cluster, which is promoted
  *                      Or "operator" alone, whose --faults are in disasters/disasters.c
  *                      Or "failover" alone, which measures failover times (failover_times.h)
+ *   --replicas N       2, 3 or 5 for each partition; default: 3
  *   --harsh 1          power goes and disks are lost while other nodes are away, too
  *
  * Exit code 0: no violation. */
@@ -38,7 +39,7 @@
 enum { STUCK_S = 120, PERIODS_MAX = 10 };
 
 struct options {
-    uint64_t seed, start, seeds, ms, harsh;
+    uint64_t seed, start, seeds, ms, harsh, replicas;
     const char *trace, *dir, *list, *faults, *clients;
 };
 
@@ -100,6 +101,7 @@ static int run(const struct options *o, const char *program)
     world.faults = o->faults;
     world.clients = o->clients;
     world.harsh = o->harsh != 0;
+    world.replicas = (unsigned)o->replicas;
     if (world_has_workload("operator"))
         disasters_run();
     else if (world_has_workload("failover"))
@@ -144,7 +146,7 @@ static void clean_up(int sig)
 /* A run in a directory of its own on a tmpfs, and the whole tree of its processes with it. */
 static int run_apart(const struct options *o, const char *self, uint64_t seed, uint64_t ms)
 {
-    char dir[64], *argv[20], *remove;
+    char dir[64], *argv[24], *remove;
     int status, n = 0;
     pid_t pid;
 
@@ -158,6 +160,8 @@ static int run_apart(const struct options *o, const char *self, uint64_t seed, u
     argv[n++] = mem_printf("%llu", (unsigned long long)seed);
     argv[n++] = mem_strdup("--harsh");
     argv[n++] = mem_strdup(o->harsh != 0 ? "1" : "0");
+    argv[n++] = mem_strdup("--replicas");
+    argv[n++] = mem_printf("%llu", (unsigned long long)o->replicas);
     argv[n++] = mem_strdup("--ms");
     argv[n++] = mem_printf("%llu", (unsigned long long)ms);
     argv[n++] = mem_strdup("--dir");
@@ -196,8 +200,8 @@ static int run_apart(const struct options *o, const char *self, uint64_t seed, u
     while (n > 0)
         mem_free(argv[--n]);
     if (status != 0)
-        printf("replay: ./cluster_sim --seed %llu --ms %llu%s%s%s%s%s%s%s --trace FILE --dir DIR\n",
-               (unsigned long long)seed, (unsigned long long)ms, o->harsh != 0 ? " --harsh 1" : "",
+        printf("replay: ./cluster_sim --seed %llu --ms %llu --replicas %u%s%s%s%s%s%s%s --trace FILE --dir DIR\n",
+               (unsigned long long)seed, (unsigned long long)ms, (unsigned)o->replicas, o->harsh != 0 ? " --harsh 1" : "",
                o->faults == NULL ? "" : " --faults '", o->faults == NULL ? "" : o->faults,
                o->faults == NULL ? "" : "'", o->clients == NULL ? "" : " --clients '",
                o->clients == NULL ? "" : o->clients, o->clients == NULL ? "" : "'");
@@ -230,7 +234,7 @@ static int run_list(const struct options *o, const char *self)
 
 int main(int argc, char **argv)
 {
-    struct options o = {.start = 1, .seeds = 1, .ms = 8000};
+    struct options o = {.start = 1, .seeds = 1, .ms = 8000, .replicas = 3};
     char self[4000], *program;
     bool one = false, replay = false;
     ssize_t n = readlink("/proc/self/exe", self, sizeof(self) - 1);
@@ -262,6 +266,8 @@ int main(int argc, char **argv)
             o.clients = value;
         } else if (strcmp(a, "--harsh") == 0) {
             o.harsh = number(value);
+        } else if (strcmp(a, "--replicas") == 0) {
+            o.replicas = number(value);
         } else if (strcmp(a, "--list") == 0) {
             o.list = value;
         } else if (strcmp(a, "--workloads") == 0) {

@@ -256,6 +256,8 @@ static void form_cluster(void)
 
     world_make();
     world.kv_ack = ACK_SYNCED;
+    world.default_acks = true;
+    world.fsync_always = false;
     world.partitions = world.seeds = world.seed % 4 >= 2 ? MACHINES_MAX : 3;
     while (world.machines < world.seeds)
         world_add_machine();

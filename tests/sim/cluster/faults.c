@@ -17,6 +17,8 @@
 enum { TICK_MS = 50 };
 
 /* When what was done to a machine or a pair of them is undone; 0: nothing was. */
+enum { CATCH_UP_MS = 1500 };
+
 static uint64_t back_at[MACHINES_MAX + 1], resume_at[MACHINES_MAX + 1], room_at[MACHINES_MAX + 1];
 static uint64_t kill_at[MACHINES_MAX + 1];
 static uint64_t heal_at[MACHINES_MAX + 1][MACHINES_MAX + 1], calm_at;
@@ -59,7 +61,7 @@ bool faults_all_in_sync(void)
 static bool may_cut_power(void)
 {
     if (world.harsh)
-        return disks_lost == 0 && (world.fsync_always || power_cuts == 0);
+        return disks_lost == 0 && (world_syncs_commits() || power_cuts == 0);
     return world.machines == 1 || faults_all_in_sync();
 }
 
@@ -257,7 +259,7 @@ static uint64_t stall_other_disks(const struct machine *m)
 
 bool faults_may_cut_all_power(void)
 {
-    return world.fsync_always || world.features || world_has_workload("modes-static") ||
+    return world_syncs_commits() || world.features || world_has_workload("modes-static") ||
            world_has_workload("splits-static");
 }
 
@@ -500,8 +502,9 @@ static void cut_power_and_lose_one(struct machine *m)
     back_at[m->host] = in_ms(0, 2000);
 }
 
-/* Two of three disks are lost at once. The survivor was in every ISR, and has applied every acknowledged
- * change of the topology (rule 17), so nothing at ack level quorum may be lost. */
+/* Two of three disks are lost. The survivor catches up after the first, because commits need it from then on.
+ * It has applied every acknowledged change of the topology (rule 17), so nothing at ack level quorum may be
+ * lost. The operator workload loses disks at the same moment. */
 static void lose_majority(struct machine *survivor)
 {
     if (feature_is_selected("reassignment"))
@@ -516,6 +519,7 @@ static void lose_majority(struct machine *survivor)
         operator_note_lost_disk(m);
         machine_new_disk(m);
         m->lists_all_seeds = true;
+        world_sleep_ms(CATCH_UP_MS);
         back_at[m->host] = in_ms(0, 5000);
     }
     faults_wait_ms(sched_below(3000));
@@ -625,6 +629,8 @@ static void inject(const struct fault *f, struct machine *m)
     bool planned = f->run == move_a_leader || f->run == fault_grow || f->run == fault_drain ||
                    f->run == fault_decommission || (f->run == fault_stop && !faults_are_active());
 
+    if (world.replicas == MACHINES_MAX && (f->run == fault_drain || f->run == fault_decommission))
+        return; /* no node could take the replicas */
     if (!planned && f->run != cut_power_of_all)
         loss_begin_node_failure();
     f->run(m);

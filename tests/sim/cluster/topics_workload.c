@@ -115,10 +115,10 @@ static void check_record(void *arg, const struct record *record)
 }
 
 /* Consumers read below the high watermark, which needs no disk: where all copies may lose power at
- * once (with log.fsync: always), or there is one only, what was not acknowledged yet goes again. */
+ * once (with synced commits), or there is one only, what was not acknowledged yet goes again. */
 static bool may_vanish(void)
 {
-    return world.fsync_always || world.seeds < 3;
+    return world_syncs_commits() || world.seeds < 3;
 }
 
 static void *consume(void *arg)

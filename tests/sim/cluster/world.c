@@ -31,7 +31,7 @@ static void list_seeds(const struct machine *m, char *text, size_t size)
 void machine_start(struct machine *m)
 {
     struct world_shared *shared = sched_shared_of(SCHED_WORLD, sizeof(*shared));
-    char *argv[40], seeds[256] = "";
+    char *argv[48], seeds[256] = "";
     int n = 0;
 
     CHECK(m->process == 0);
@@ -66,13 +66,19 @@ void machine_start(struct machine *m)
         argv[n++] = mem_strdup("--resp.mode=primary");
         argv[n++] = mem_strdup("--resp.databases=256");
     }
-    argv[n++] = mem_printf("--kv.ack=%s", ack_level_name(world.kv_ack));
+    if (!world.default_acks) {
+        argv[n++] = mem_printf("--kv.ack=%s", ack_level_name(world.kv_ack));
+        argv[n++] = mem_strdup("--log.ack_level=quorum");
+    }
+    if (world.replicas != 3)
+        argv[n++] = mem_printf("--cluster.replication_factor=%u", world.replicas);
     if (feature_is_selected("eviction")) {
         argv[n++] = mem_strdup("--kv.maxmemory=2MiB");
         argv[n++] = mem_strdup("--kv.maxmemory_policy=volatile-lru");
     }
     /* Without this, one of two replicas may commit alone, and the loss of its disk needs the operator. */
-    if (feature_is_selected("reassignment") && world.seed % 2 == 0 && m->host < STANDBY_HOST)
+    if (world.replicas == 2 ||
+        (feature_is_selected("reassignment") && world.seed % 2 == 0 && m->host < STANDBY_HOST))
         argv[n++] = mem_strdup("--cluster.min_insync=2");
     if (feature_is_selected("shovel") && world.seed % 2 == 0)
         argv[n++] = mem_printf("--security.encryption_key=%032d", 0);
@@ -211,16 +217,31 @@ bool world_has_workload(const char *name)
     return world.clients != NULL && world_listed(world.clients, name);
 }
 
-/* Half of the runs have the default settings, and half have more nodes than replicas. */
+bool world_syncs_commits(void)
+{
+    return world.fsync_always || world.default_acks;
+}
+
+static void note_settings(void)
+{
+    if (world.default_acks)
+        sched_note("this run has %u nodes and the default ack levels", world.seeds);
+    else
+        sched_note("this run has %u nodes, kv.ack: %s, log.fsync: %s", world.seeds,
+                   ack_level_name(world.kv_ack), world.fsync_always ? "always" : "interval");
+}
+
+/* Half of the runs have the default settings, and half have five nodes. */
 static void make_feature_cluster(void)
 {
     unsigned settings = (unsigned)sched_below(6);
 
-    world.kv_ack = settings <= ACK_SYNCED ? (enum ack_level)settings : ACK_LEADER;
-    world.fsync_always = settings == 5;
-    world.seeds = sched_below(2) == 0 ? 3 : MACHINES_MAX;
-    sched_note("this run has %u nodes, kv.ack: %s, log.fsync: %s", world.seeds, ack_level_name(world.kv_ack),
-               world.fsync_always ? "always" : "interval");
+    world.kv_ack = settings == 2 ? ACK_LEADER : (enum ack_level)MIN_OF(settings, (unsigned)ACK_SYNCED);
+    world.fsync_always = settings == 2;
+    /* A non-durable queue has ack level quorum by default. */
+    world.default_acks = settings > 2 && !feature_is_selected("non-durable");
+    world.seeds = sched_below(2) == 0 && world.replicas <= 3 ? 3 : MACHINES_MAX;
+    note_settings();
     while (world.machines < world.seeds)
         world_add_machine();
 }
@@ -237,9 +258,13 @@ void world_make(void)
         return;
     }
     world.kv_ack = world_has_workload("primary-leader") ? ACK_LEADER : ACK_QUORUM;
-    world.fsync_always = sched_below(2) == 0;
-    sched_note("log.fsync: %s", world.fsync_always ? "always" : "interval");
-    world.seeds = sched_below(4) == 0 ? 1 : 3;
+    world.default_acks = sched_below(2) == 0 && !world_has_workload("cache") &&
+                         !world_has_workload("primary-leader") && !world_has_workload("primary-quorum");
+    world.fsync_always = !world.default_acks && sched_below(2) == 0;
+    if (world.default_acks)
+        world.kv_ack = ACK_SYNCED;
+    world.seeds = sched_below(4) == 0 && world.replicas == 3 ? 1 : MAX_OF(world.replicas, 3u);
+    note_settings();
     while (world.machines < world.seeds)
         world_add_machine();
 }

@@ -66,6 +66,8 @@ struct world {
     bool healed;                  /* the faults are over */
     enum ack_level kv_ack;
     bool fsync_always;
+    bool default_acks;     /* no option selects an ack level; otherwise logs use quorum */
+    unsigned replicas;     /* cluster.replication_factor */
     bool sync_failed;      /* on some machine, in this run: clients may hear of it */
     bool topic_is_corrupt; /* on some machine: a consumer may receive a batch with a wrong checksum */
     bool harsh;            /* faults that not every replica was whole for */
@@ -84,6 +86,8 @@ void world_make(void);
 bool world_listed(const char *list, const char *name);
 /* Whether --clients names this workload. */
 bool world_has_workload(const char *name);
+/* Whether writes at ack level quorum or above survive any power failure. */
+bool world_syncs_commits(void);
 void world_end(void);
 /* One more machine with an empty disk, not started. */
 struct machine *world_add_machine(void);
