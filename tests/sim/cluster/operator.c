@@ -167,7 +167,7 @@ static struct replicas count_replicas(const json_t *partition, const json_t *nod
     return r;
 }
 
-/* docs/operate/durability.md, "After a power failure on all nodes". */
+/* docs/operate/durability.md, "Availability". */
 static bool needs_forced_election(const json_t *partition, const json_t *nodes)
 {
     struct replicas r = count_replicas(partition, nodes);
