@@ -458,7 +458,7 @@ def stop_process(pid, patience=10):
         for thread in os.listdir("/proc/%d/task" % pid):
             try:
                 with open("/proc/%d/task/%s/stat" % (pid, thread)) as f:
-                    running += [thread] if f.read().rsplit(")", 1)[1].split()[0] != "T" else []
+                    running += [thread] if f.read().rsplit(")", 1)[1].split()[0] not in "Tt" else []
             except FileNotFoundError:
                 pass
         if not running:

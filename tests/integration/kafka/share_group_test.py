@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Kafka's share groups: members, locks, acknowledgements, administration, kill -9 and failover."""
 
+import contextlib
 import os
 import select
 import signal
@@ -35,7 +36,7 @@ from kafka_share import (
 )
 from kafka_txn import Brokers, Producer, ask, encode
 from local_cluster import healthy
-from node import UNREACHABLE, Node, eventually
+from node import UNREACHABLE, Node, eventually, thread_held
 from runner import need_program, run_tests, test
 from server_checks import CORRUPTION_ERRORS, expect_errors
 from wire import batch
@@ -411,7 +412,7 @@ def the_work_for_repeated_groups_is_bounded():
 def records_in_the_place_of_lost_ones_are_delivered():
     """All nodes lose power, and the state has reached their disks before the last records."""
     with KafkaCluster(3, "--log.fsync_interval=1h") as c:
-        healthy(c)  # a later change of the ISR would fsync the last records
+        healthy(c)  # a later change of the ISR would wait for an fsync
         k = Client(c.members[0])
         k.create_topic("t", 1)
         topic, found = topic_id(k, "t"), []
@@ -433,9 +434,14 @@ def records_in_the_place_of_lost_ones_are_delivered():
         eventually(lambda: alter(Client(c.member(c.coordinator("g"))), "g", "t", {0: 0}) == 0, retry=AssertionError)
         eventually(lambda: len(files()) == 3 and len(set(files().values())) == 1)
         sizes = files()
-        assert put(4)
-        eventually(resume)
-        assert (found[1], found[0].ack((0, 7, ACCEPT))) == ([(0, 7, 1)], 0)
+        with contextlib.ExitStack() as held:  # truncating fsynced records would be corruption
+            for m in c.members:
+                held.enter_context(thread_held(m.process.pid, "sync"))
+            assert put(4)
+            eventually(resume)
+            assert (found[1], found[0].ack((0, 7, ACCEPT))) == ([(0, 7, 1)], 0)
+            for m in c.members:
+                m.pause()
         for m in c.members:
             m.kill()
         for path, size in sizes.items():
