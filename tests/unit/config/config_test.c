@@ -54,7 +54,7 @@ Test(config, nothing_gives_the_defaults)
     cr_assert_eq(cfg->cluster_lease_ms, 1000);
     cr_assert_eq(cfg->amqp_coalesce_us, 100);
     cr_assert_eq(cfg->resp_max_bulk_bytes, 512 << 20);
-    cr_assert_eq(cfg->kv_ack, CONFIG_ACK_LEADER);
+    cr_assert_eq(cfg->kv_ack, CONFIG_ACK_SYNCED);
     cr_assert_eq(cfg->log_fsync, CONFIG_FSYNC_INTERVAL);
     cr_assert_eq(cfg->resp_enable_debug_command, CONFIG_DEBUG_LOCAL);
     cr_assert_eq(cfg->log_retention_bytes, -1);

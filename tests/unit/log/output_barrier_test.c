@@ -33,7 +33,8 @@ void conn_abort(struct conn *c, int reason)
 
 static struct rig rig;
 static struct log *l;
-static struct conn conn;
+static const struct conn_ops ops = {.protocol = CONN_RESP};
+static struct conn conn = {.ops = &ops};
 static struct list waiting;
 
 static void begin(void)

@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 #include <pthread.h>
 
+#include "cluster/topology/commands.h"
 #include "sim.h"
 
 static struct sim s;
@@ -89,11 +90,23 @@ Test(ack_synced, a_new_leader_syncs_inherited_records)
     sim_end(&s);
 }
 
+Test(ack_synced, an_unset_kv_ack_needs_a_majority)
+{
+    begin(2, 60000);
+    sim_stop(&s, 2);
+    sim_fence(&s, 2, false);
+    assert_stays_unsynced(commit_one());
+    sim_end(&s);
+}
+
 Test(ack_synced, one_of_two_replicas_is_no_majority)
 {
+    struct buf command = {0};
     int64_t end;
 
     begin(2, 60000);
+    topo_cmd_config_put(&command, SLICE_LIT("kv.ack"), SLICE_LIT("leader"));
+    cr_assert_eq(sim_apply(&s, &command), 0);
     sim_stop(&s, 2);
     sim_fence(&s, 2, false);
     await_synced(1, commit_one()); /* enough for a move between logs */
