@@ -17,7 +17,7 @@ struct log_hold {
     struct conn *conn;
     uint64_t barrier; /* of conn_hold, once `held` */
     bool held;
-    uint64_t deadline_us; /* when the session ends the hold; 0: never */
+    uint64_t deadline_us;           /* when the session ends the hold; 0: never */
     uint64_t fsync_round, armed_us; /* of a Redis reply that waits for an fsync, or 0 */
     /* Optional. Patches the reply (conn_hold_patch), which is then sent even if `err` is set. */
     void (*patch)(struct log_hold *h, int err);

@@ -22,7 +22,7 @@
 #define FACTOR "cluster.replication_factor"
 #define MIN_INSYNC "cluster.min_insync"
 #define KV_ACK "kv.ack"
-#define KV_ACK_MIGRATED "migrated.kv.ack" /* exists once the stored kv.ack is known not to be a former default */
+#define KV_ACK_MIGRATED "migrated.kv.ack" /* set once the stored kv.ack is not a former default */
 
 enum { VALUE_MAX = 64, INIT_RETRY_US = 5000000 };
 

@@ -710,7 +710,7 @@ struct parameters {
     uint64_t version;                   /* atomic */
     char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
     char *first[ARRAY_LEN(parameters)]; /* owned: the defaults of those in resp.parameters; NULL for others */
-    const struct parameter *lowered_ack; /* atomic, borrowed: the one that changed kv.ack from auto, or NULL */
+    const struct parameter *lowered_ack; /* atomic, borrowed: it changed kv.ack from auto; or NULL */
 };
 
 static void forget_lowered_ack(struct resp_front *f)

@@ -11,9 +11,8 @@ static const struct mapping table[] = {
 bool redis_conf_knows(const char *name)
 {
     return text_matches(
-               name,
-               "include user aclfile requirepass protected-mode port bind unixsocket dir appendfsync "
-               "appendonly save") ||
+               name, "include user aclfile requirepass protected-mode port bind unixsocket dir appendfsync "
+                     "appendonly save") ||
            mapping_find(table, name) != NULL;
 }
 

@@ -177,10 +177,11 @@ static void check_redis_waits(struct diagnosis *q)
 
         if (wait_ms != 0 && 2 * fsync_ms > wait_ms / 2)
             finding_add_figure(
-                finding_add_node(q, n, FINDING_REDIS_FSYNC, LEVEL_NOTE,
-                                 "use a faster disk, or lower kv.ack: leader waits for no fsync, but a failure "
-                                 "can lose the latest writes; in a cluster, quorum still survives a failover",
-                                 "Redis writes spend most of their time waiting for the disk of {nodes}"),
+                finding_add_node(
+                    q, n, FINDING_REDIS_FSYNC, LEVEL_NOTE,
+                    "use a faster disk, or lower kv.ack: leader waits for no fsync, but a failure "
+                    "can lose the latest writes; in a cluster, quorum still survives a failover",
+                    "Redis writes spend most of their time waiting for the disk of {nodes}"),
                 "needs %lld ms for an fsync", (long long)fsync_ms);
     }
 }
