@@ -142,6 +142,7 @@ def as_if_power_was_cut(node: Node, ledger: bytes) -> None:
     head[2 + 16] ^= 0xff
     with open(os.path.join(node.data, "ledger"), "wb") as f:
         f.write(struct.pack(">II", size, crc32c(head)) + head + ledger[8 + size:])
+    os.unlink(os.path.join(node.data, "raft", "ledger-position"))  # it would have been as old
 
 
 @test("slow", "faults")

@@ -88,7 +88,7 @@ def the_last_in_sync_replica_does_not_lead_without_its_logs() -> None:
         check_queue(cluster)
 
 
-@test("faults", cases=["stopped", "running"])
+@test("faults", cases={f"old_logs_of_a_{state}_node": (state,) for state in ("stopped", "running")})
 def old_logs_do_not_overwrite_a_newer_replica(copied_while: str) -> None:
     expect_errors("the ledger file is older than the raft directory")
     with Cluster(3, *OPTIONS) as cluster:

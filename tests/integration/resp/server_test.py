@@ -270,7 +270,8 @@ def a_library_that_is_there_is_not_written_again():
         raft = os.path.join(node.data, "raft")
 
         def written():
-            return [open(os.path.join(top, name), "rb").read() for top, _, names in os.walk(raft) for name in names]
+            names = (name for name in os.listdir(raft) if not name.startswith("ledger-position"))
+            return [open(os.path.join(raft, name), "rb").read() for name in names]
 
         c.call("FUNCTION", "LOAD", library)
         before = written()
