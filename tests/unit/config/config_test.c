@@ -368,14 +368,14 @@ Test(config, what_a_cluster_shares_wins_over_the_file_and_is_changed_for_all)
     cr_assert_eq(config_take(cfg, "kv.maxmemory", "1"), ERR_NOT_FOUND, "each node has its own");
     cr_assert_eq(CONFIG_GET(cfg, kv_ack), CONFIG_ACK_LEADER);
     expect_differs(cfg, "kv.ack", "quorum");
-    cr_assert_eq(config_take(cfg, "cluster.lease", "900ms"), 0);
+    cr_assert_eq(config_take(cfg, "cluster.lease", "650ms"), 0);
     expect_differs(cfg, "cluster.lease", NULL);
     cr_assert_eq(config_set(cfg, "cluster.lease", "700ms", &b), ERR_READ_ONLY, "nobody to share it with");
 
     config_on_share(cfg, share, &said);
     cr_assert_eq(config_set(cfg, "cluster.lease", "700ms", &b), 0);
     cr_assert(strcmp(said.name, "cluster.lease") == 0 && strcmp(said.value, "700ms") == 0, "%s %s", said.name, said.value);
-    cr_assert_eq(CONFIG_GET(cfg, cluster_lease_ms), 900, "the cluster says when");
+    cr_assert_eq(CONFIG_GET(cfg, cluster_lease_ms), 650, "the cluster says when");
     cr_assert_eq(config_set(cfg, "cluster.lease", "2s", &b), ERR_INVALID, "longer than the failure timeout");
 
     /* A file that is as before changes nothing; one that is changed means it. */
