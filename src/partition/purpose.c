@@ -25,8 +25,8 @@ struct conditions {
 static struct conditions conditions_of(enum partition_purpose purpose)
 {
     switch (purpose) {
-#define X(name, roles, needs, pauses) \
-    case TO_##name:                   \
+#define X(name, roles, needs, pauses)                                                                        \
+    case TO_##name:                                                                                          \
         return (struct conditions){roles, needs, pauses};
 #include "partition/purposes.def"
 #undef X

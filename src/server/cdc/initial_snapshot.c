@@ -388,7 +388,8 @@ static bool choose_partition(struct capture_snapshot *s, uint64_t topic_id)
         s->index = (s->index + 1) % partitions_count(ps);
         p = partitions_get(ps, s->index);
         s->stamp = stamp_of(p, topic_id);
-        if (partition_may(p, TO_CDC_SCAN) && partition_quorum_ok(p) && !stamp_is(s->stamp, s->done[s->index])) {
+        if (partition_may(p, TO_CDC_SCAN) && partition_quorum_ok(p) &&
+            !stamp_is(s->stamp, s->done[s->index])) {
             s->phase = COLLECTING;
             s->slot_version = partitions_slot_version(ps);
             s->primary_mode = partitions_in_primary_mode(ps);

@@ -8,7 +8,7 @@ void mover_propose(struct topic_mover *m, const struct topic_move_step *step)
 {
     struct topology_proposal p = {0};
 
-    CHECK(worker_current() == NULL); /* it blocks */
+    CHECK(worker_current() == NULL);                              /* it blocks */
     CHECK(step->op != MOVE_REQUEST && step->op != MOVE_EVACUATE); /* only clients ask for these */
     topo_cmd_topic_move(&p.command, step);
     (void)topology_propose_wait(m->server->topology, &p);

@@ -149,7 +149,8 @@ static bool pass_message(struct amqp *c, const char *queue)
 static void *probe_amqp(void *arg)
 {
     struct probe *p = arg;
-    struct amqp *c = amqp_open(1 + (trial.victim + p->lane % (world.machines - 1)) % world.machines, SETTLE_MS);
+    unsigned gateway = 1 + (trial.victim + p->lane % (world.machines - 1)) % world.machines;
+    struct amqp *c = amqp_open(gateway, SETTLE_MS);
     char queue[16];
 
     snprintf(queue, sizeof(queue), "probe%u", p->lane);
@@ -219,7 +220,8 @@ static struct machine *choose_victim(bool controller)
 static void run_trial(bool controller, bool pauses)
 {
     struct machine *victim = choose_victim(controller);
-    unsigned fenced = cluster_count_log_lines(FENCED_LINE), regained = cluster_count_log_lines(LEASE_REGAINED_LINE);
+    unsigned fenced = cluster_count_log_lines(FENCED_LINE);
+    unsigned regained = cluster_count_log_lines(LEASE_REGAINED_LINE);
     unsigned ms[PROTOCOLS];
 
     trial.victim = victim->host;

@@ -27,8 +27,8 @@
 #define PATIENCE_S 30 /* of real time: a run takes some milliseconds */
 
 static const struct subject *const subjects[] = {
-    &log_subject,           &queue_subject,          &kv_subject,      &raft_subject,  &identity_subject,
-    &clean_subject,         &letters_subject,        &swarm_subject,   &holes_subject, &shuffle_subject,
+    &log_subject,           &queue_subject,          &kv_subject,       &raft_subject,   &identity_subject,
+    &clean_subject,         &letters_subject,        &swarm_subject,    &holes_subject,  &shuffle_subject,
     &erase_records_subject, &erase_messages_subject, &deferred_subject, &witness_subject};
 
 #define IN_TURN 5 /* of them share the seeds, which plants count on; the others run by --only */
