@@ -2,13 +2,14 @@
 """Measures both effects of the cluster's timers: how long a failover takes, and how often one is false.
 
     failover_timers.py times [--rounds 5] [--cluster.OPTION=VALUE ...]
-    failover_timers.py false [--seconds 10] [--objects 10000] [--busy CORES] [--cluster.OPTION=VALUE ...]
+    failover_timers.py false [--seconds 10] [--busy CORES] [--cluster.OPTION=VALUE ...]
 
 `times` kills or pauses the controller or another node. It prints the longest gap between two acknowledged writes
 to a partition, for each protocol. An AMQP write also includes its delivery. The clients stop using the failed node
 at once; tests/fault/failover_bench.py measures client libraries with their own timeouts.
 
 `false` runs each storm and flood beside processes that keep the cores busy, and counts what no failure explains.
+The storms are those of tests/integration/cluster/storm_test.py, which always use the default timers.
 
 Three nodes on loopback. Run it in a build directory on a quiet machine. Not part of any check: it measures.
 """
@@ -16,6 +17,7 @@ Three nodes on loopback. Run it in a build directory on a quiet machine. Not par
 import argparse
 import contextlib
 import itertools
+import json
 import os
 import signal
 import site
@@ -26,24 +28,21 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 TESTS = Path(__file__).resolve().parents[1]
 site.addsitedir(str(TESTS / "lib"))
-site.addsitedir(str(TESTS / "integration" / "cluster"))
-import storm_test
 from load_resp import slot_of
 from local_cluster import QUEUE_PARTITIONS, Cluster, healthy, node_id, partitions
 from node import Node, eventually
 from noisy_neighbour import NOISES
-from storm import LightLoad
+from storm import DISTURBANCE
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 LANES, SLOTS = 3, 16384
 ATTEMPT_S, PAUSE_S, WARM_UP_S, OBSERVE_S = 0.1, 0.005, 1, 3
-STORMS = "exclusive_queues", "auto_delete_queues", "bindings", "consumers", "topics", "groups", "connections"
+STORM_TEST = TESTS / "integration" / "cluster" / "storm_test.py"
 SYMPTOMS = {
     "fenced": "will be declared down",
     "leases lost": "reaches a majority of the cluster again",
@@ -112,7 +111,10 @@ class Trial:
             runs = {name: [pool.submit(list, probe(i)) for i in range(LANES)] for name, probe in probes.items()}
             time.sleep(WARM_UP_S)
             self.failed.set()
-            self.victim.signal(how)
+            if how == signal.SIGKILL:
+                self.victim.kill()
+            else:
+                self.victim.signal(how)
             time.sleep(OBSERVE_S)
             self.over.set()
             end = time.monotonic()
@@ -160,21 +162,36 @@ def count_symptoms(cluster: Cluster) -> dict[str, int]:
     return {name: logs.count(line) for name, line in SYMPTOMS.items()}
 
 
-def print_false_failovers(name: str, load: Callable[[Cluster], None], busy: int, options: list[str]) -> None:
+def run_flood(noise: type, seconds: float, options: list[str]) -> str:
     with running_cluster(f"--cluster.total_partitions={QUEUE_PARTITIONS}", *options) as cluster:
-        LightLoad(cluster)  # creates the topic that the storm of groups commits to
         before, outcome = count_symptoms(cluster), ""
-        with busy_cores(busy):
-            try:
-                load(cluster)
-            except Exception as error:  # a false failover can end the load
-                outcome = f"  the load failed: {error!r:.100}"
-        counts = "  ".join(f"{what} {n - before[what]}" for what, n in count_symptoms(cluster).items())
-        print(f"{name:28} {counts}{outcome}")
+        try:
+            noise(cluster.members).cpu(seconds)
+        except Exception as error:  # a false failover can end the load
+            outcome = f"  the load failed: {error!r:.100}"
+        return "  ".join(f"{what} {n - before[what]}" for what, n in count_symptoms(cluster).items()) + outcome
 
 
-def flood(noise: type, seconds: float, cluster: Cluster) -> None:
-    noise(cluster.members).cpu(seconds)
+def run_storm_test(argument: str) -> subprocess.CompletedProcess:
+    command = [sys.executable, STORM_TEST, argument]
+    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+
+
+def run_storm(name: str) -> str:
+    """The test fails at any fence, lost majority or change of an ISR, and then prints the log lines."""
+    done = run_storm_test(name)
+    if done.returncode == 0:
+        return "undisturbed"
+    return "failed:\n    " + "\n    ".join(DISTURBANCE.findall(done.stdout)[:5] or done.stdout.splitlines()[-5:])
+
+
+def print_false_failovers(seconds: float, busy: int, options: list[str]) -> None:
+    with busy_cores(busy):
+        for name, noise in NOISES.items():
+            print(f"{'flood_of_' + name:30} {run_flood(noise, seconds, options)}", flush=True)
+        for name in json.loads(run_storm_test("--list").stdout):
+            if name.startswith("storm_of_"):
+                print(f"{name:30} {run_storm(name)}", flush=True)
 
 
 def main() -> None:
@@ -182,16 +199,12 @@ def main() -> None:
     parser.add_argument("what", choices=["times", "false"])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=10)
-    parser.add_argument("--objects", type=int, default=10_000)
     parser.add_argument("--busy", type=int, default=len(os.sched_getaffinity(0)))
     args, options = parser.parse_known_args()
     if args.what == "times":
         print_times(args.rounds, options)
-        return
-    loads = {f"storm of {name}": partial(getattr(storm_test, name), count=args.objects) for name in STORMS}
-    loads |= {f"flood of {name}": partial(flood, noise, args.seconds) for name, noise in NOISES.items()}
-    for name, load in loads.items():
-        print_false_failovers(name, load, args.busy, options)
+    else:
+        print_false_failovers(args.seconds, args.busy, options)
 
 
 if __name__ == "__main__":
