@@ -26,6 +26,7 @@ cluster_sim_SOURCES += %D%/features/backup_restore.c %D%/features/backup_restore
 	src/ctl/backup.c src/ctl/backup_bucket.c src/ctl/backup_client.c src/ctl/progress.c
 cluster_sim_SOURCES += %D%/corruption_faults.c %D%/faults_private.h %D%/final_checks.c %D%/maintenance_faults.c \
 	%D%/node_queries.c %D%/node_queries.h %D%/operator.c %D%/operator.h %D%/search_workload.c
+cluster_sim_SOURCES += %D%/features/jobs_workload.c
 cluster_sim_SOURCES += %D%/features/standby.c %D%/features/standby.h %D%/features/users_workload.c
 cluster_sim_SOURCES += %D%/features/small_topics.c %D%/features/small_topics.h %D%/features/tiered_workload.c
 cluster_sim_SOURCES += %D%/disasters/advice.c %D%/disasters/applications.c %D%/disasters/disasters.c \
