@@ -43,10 +43,22 @@ struct pop_ticket pop_ticket_for(const struct exec *x)
     return (struct pop_ticket){.front = is_recorded ? x->w->front : NULL};
 }
 
+/* A blocked client may be served by a thread that is not a worker. */
+static uint32_t cluster_level(const struct resp_front *f)
+{
+    uint32_t level;
+
+    if (worker_current() != NULL)
+        return topology_view(f->o.topology)->level;
+    level = topology_pin(f->o.topology)->level;
+    topology_unpin(f->o.topology);
+    return level;
+}
+
 /* Cache mode stores no values on disk. */
 static bool records_pops(const struct resp_front *f)
 {
-    return f->o.pop_outcomes != NULL && hold_wanted(f) && log_store_level(f->o.store) >= POP_RECORDS_LEVEL &&
+    return f->o.pop_outcomes != NULL && hold_wanted(f) && cluster_level(f) >= POP_RECORDS_LEVEL &&
            CONFIG_GET(f->o.config, kv_persistence) != CONFIG_PERSISTENCE_NONE;
 }
 
@@ -121,7 +133,8 @@ static void follow_writes(struct write_progress *progress)
         if (!r->is_sending && r->end > progress->attempted)
             break;
         r->is_sending = r->end <= progress->attempted;
-        pop_outcomes_set(s->w->front->o.pop_outcomes, r->ticket.number, r->is_sending ? POP_SENDING : POP_WAITING);
+        pop_outcomes_set(s->w->front->o.pop_outcomes, r->ticket.number,
+                         r->is_sending ? POP_SENDING : POP_WAITING);
     }
     if (p->count + sent >= SESSION_REPLIES_MAX && !pop_replies_are_full(s))
         session_resume_full(s);

@@ -26,7 +26,8 @@ LARGE = 16 << 20  # more than the sockets buffer
 
 
 def fill(c):
-    c.pipeline([("RPUSH", "list", *JOBS), ("SADD", "set", *JOBS), *(("ZADD", "zset", i, j) for i, j in enumerate(JOBS))])
+    c.pipeline([("RPUSH", "list", *JOBS), ("SADD", "set", *JOBS)])
+    c.pipeline([("ZADD", "zset", score, job) for score, job in enumerate(JOBS)])
 
 
 def contents(c):
@@ -124,6 +125,18 @@ def a_returned_element_serves_a_blocked_client_and_notifies():
         blocked.close()
         await_settled(node)
         assert c.call("EXISTS", "list") == 0
+
+
+@test
+def a_redis_replica_gets_the_returned_elements():
+    with standalone() as node:
+        client(node).call("RPUSH", "list", "a", "b", "c")
+        connection = stalled(node, "RPOP list 2")
+        replica = send(node, "SYNC")
+        replica.read(int(replica.line()[1:]))
+        reset(connection)
+        commands = iter(replica.reply, None)
+        assert next(c for c in commands if c[0] not in (b"SELECT", b"PING")) == [b"RPUSH", b"list", b"b", b"c"]
 
 
 @test
