@@ -31,7 +31,8 @@ static bool query_tcp(const struct conn_impl *c, uint64_t *ret_unacknowledged, b
 
     if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0 || ioctl(c->fd, SIOCOUTQ, &queued) != 0)
         return false;
-    *ret_unacknowledged = (uint64_t)(c->shut && queued > 0 ? queued - 1 : queued); /* a FIN counts as a byte */
+    *ret_unacknowledged =
+        (uint64_t)(c->shut && queued > 0 ? queued - 1 : queued); /* a FIN counts as a byte */
     *ret_is_reset = info.tcpi_state == TCP_CLOSE;
     return true;
 }

@@ -81,7 +81,8 @@ static bool map_file(struct pop_outcomes *o)
         o->table = mapped;
         return true;
     }
-    diag_warn("the outcomes of pops will not survive a restart", "file=%s err=\"%s\"", o->path, strerror(errno));
+    diag_warn("the outcomes of pops will not survive a restart", "file=%s err=\"%s\"", o->path,
+              strerror(errno));
     if (o->fd >= 0)
         close(o->fd);
     o->fd = -1;
@@ -102,13 +103,15 @@ static void begin_origin(struct table *t)
 
 static bool is_valid(const struct table *t)
 {
-    if (t->magic != TABLE_MAGIC || t->origin == 0 || t->next_sequence == 0 || t->slots_used > POP_OUTCOMES_MAX)
+    if (t->magic != TABLE_MAGIC || t->origin == 0 || t->next_sequence == 0 ||
+        t->slots_used > POP_OUTCOMES_MAX)
         return false;
     for (uint32_t slot = 0; slot < t->slots_used; slot++) {
         uint64_t entry = t->slots[slot], number = number_of(entry);
 
-        if (entry != 0 && (number % POP_OUTCOMES_MAX != slot || number / POP_OUTCOMES_MAX >= t->next_sequence ||
-                           outcome_of(entry) == POP_SENT || outcome_of(entry) > POP_UNKNOWN))
+        if (entry != 0 &&
+            (number % POP_OUTCOMES_MAX != slot || number / POP_OUTCOMES_MAX >= t->next_sequence ||
+             outcome_of(entry) == POP_SENT || outcome_of(entry) > POP_UNKNOWN))
             return false;
     }
     return true;

@@ -15,7 +15,7 @@
 #include "server/common/context.h"
 
 /* The life cycle, on the main thread. Those after pops_open do nothing without it. */
-void pops_open(struct server *s); /* directly after the log store */
+void pops_open(struct server *s);                                          /* directly after the log store */
 void pops_configure_front(struct server *s, struct resp_options *options); /* needs s->queries */
 void pops_start(struct server *s);
 void pops_stop(struct server *s); /* before node_queries_stop */

@@ -63,7 +63,8 @@ void items_sort(struct buf *items);
 enum settle_result { SETTLE_DONE, SETTLE_UNDECIDED, SETTLE_AGAIN };
 /* Settles what it can, and appends the undecided records to `undecided`. `silent` is for api_query_responsive;
  * NULL: no other node is asked. */
-enum settle_result pops_settle(struct pops *pops, uint32_t partition, struct buf *silent, struct buf *undecided);
+enum settle_result pops_settle(struct pops *pops, uint32_t partition, struct buf *silent,
+                               struct buf *undecided);
 
 /* ---- ask_origin.c ---- */
 

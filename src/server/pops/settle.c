@@ -12,7 +12,8 @@ static int refusal(const struct server *s, const struct partition *p)
 {
     if (partition_role(p) < PARTITION_OPENING || partition_state(p) == PARTITION_FAILED)
         return ERR_NOT_LEADER;
-    if (partition_role(p) != PARTITION_LEADER || partition_state(p) != PARTITION_OPEN || !server_has_majority(s))
+    if (partition_role(p) != PARTITION_LEADER || partition_state(p) != PARTITION_OPEN ||
+        !server_has_majority(s))
         return ERR_AGAIN;
     return 0;
 }
@@ -139,14 +140,16 @@ static enum settle_result collect_rest(struct pops *pops, const struct buf *item
         if (item->obstacle != OBSTACLE_NONE) {
             buf_put(undecided, item, sizeof(*item));
             result = MAX_OF(result, SETTLE_UNDECIDED);
-        } else if (!pop_outcome_is_final(item->outcome) && item->id.origin != pop_outcomes_origin(pops->outcomes)) {
+        } else if (!pop_outcome_is_final(item->outcome) &&
+                   item->id.origin != pop_outcomes_origin(pops->outcomes)) {
             result = SETTLE_AGAIN;
         }
     }
     return result;
 }
 
-enum settle_result pops_settle(struct pops *pops, uint32_t partition, struct buf *silent, struct buf *undecided)
+enum settle_result pops_settle(struct pops *pops, uint32_t partition, struct buf *silent,
+                               struct buf *undecided)
 {
     struct buf items = {0};
     int err = list_records(pops->server, partition, &items);

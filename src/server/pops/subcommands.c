@@ -79,11 +79,12 @@ json_t *admin_pops_list(struct server *s, unsigned argc, const struct slice *arg
         json_int_t age_s = MAX_OF(clock_wall_ms() - row.time_ms, (int64_t)0) / 1000;
 
         if (is_selected(&row, argc, argv))
-            json_array_append_new(
-                result, json_pack("{s:I, s:o, s:I, s:I, s:I, s:s}", "database",
-                                  (json_int_t)pop_database_index(s->resp, (uint32_t)row.db), "key",
-                                  admin_json_slice(row.key), "elements", (json_int_t)row.elements, "age", age_s,
-                                  "node", (json_int_t)row.item.id.node, "reason", reasons[row.item.obstacle]));
+            json_array_append_new(result,
+                                  json_pack("{s:I, s:o, s:I, s:I, s:I, s:s}", "database",
+                                            (json_int_t)pop_database_index(s->resp, (uint32_t)row.db), "key",
+                                            admin_json_slice(row.key), "elements", (json_int_t)row.elements,
+                                            "age", age_s, "node", (json_int_t)row.item.id.node, "reason",
+                                            reasons[row.item.obstacle]));
     }
     buf_fini(&rows);
     return result;
@@ -195,7 +196,8 @@ static json_t *change(struct server *s, enum pops_request kind, unsigned argc, c
     buf_fini(&rows);
     buf_fini(&items);
     if (err != 0) {
-        buf_printf(why, "stopped after %lld pops: %s; it is safe to repeat the command", tally.done, err_text(err));
+        buf_printf(why, "stopped after %lld pops: %s; it is safe to repeat the command", tally.done,
+                   err_text(err));
         return NULL;
     }
     if (kind == POPS_DISCARD)

@@ -25,7 +25,8 @@ static uint64_t settle_own(void *arg)
     for (uint32_t i = 0; i < partitions_count(pops->server->partitions); i++) {
         if (!pops->own_due[i] || !atomic_exchange(&pops->own_due[i], false))
             continue;
-        if (pops_settle(pops, i, NULL, &undecided) != SETTLE_DONE && !atomic_exchange(&pops->all_due[i], true))
+        if (pops_settle(pops, i, NULL, &undecided) != SETTLE_DONE &&
+            !atomic_exchange(&pops->all_due[i], true))
             (void)service_thread_wake(&pops->all);
     }
     buf_fini(&undecided);

@@ -72,7 +72,8 @@ static int execute(struct server *s, struct partition_guard *g, const struct req
     if (log_append_prepare(g->main, q->record.len + BATCH_OVERHEAD) != 0)
         return ERR_AGAIN;
     if (q->kind == POPS_ADOPT)
-        return pop_record_decode(q->record, &decoded) ? kv_pop_record_put(&g->kv, q->id, q->record) : ERR_CORRUPT;
+        return pop_record_decode(q->record, &decoded) ? kv_pop_record_put(&g->kv, q->id, q->record)
+                                                      : ERR_CORRUPT;
     if (!kv_pop_record_get(&g->kv, q->id, &value))
         return ERR_NOT_FOUND;
     kv_pop_records_remove(&g->kv, pop_id_encode(q->id, field));

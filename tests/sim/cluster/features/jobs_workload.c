@@ -42,8 +42,8 @@ static void pop_one(struct items *items, struct resp *c)
     uint64_t sent_ns = sched_now_ns();
     redisReply *reply;
     char why[200];
-    enum outcome outcome =
-        resp_call(c, lane, &reply, why, sched_below(4) == 0 ? "RPOP %sjobs" : "BRPOP %sjobs 0.3", resp_tag(lane));
+    enum outcome outcome = resp_call(
+        c, lane, &reply, why, sched_below(4) == 0 ? "RPOP %sjobs" : "BRPOP %sjobs 0.3", resp_tag(lane));
 
     if (outcome == UNSURE && sched_now_ns() - sent_ns >= WORKER_TIMEOUT_MS * 1000000ull)
         jobs.timed_out++;
@@ -76,7 +76,8 @@ void jobs_setup(struct workload *w)
 
 bool jobs_step(struct workload *w)
 {
-    return items_end(&w->items, keys_write(w, draw_lane(), items_begin(&w->items), "call('LPUSH', tag .. 'jobs', n)"));
+    return items_end(&w->items,
+                     keys_write(w, draw_lane(), items_begin(&w->items), "call('LPUSH', tag .. 'jobs', n)"));
 }
 
 static void stop_workers(void)
@@ -98,7 +99,8 @@ static void restore_undecided_pops(void)
 
     if (json_array_size(listed) != 0) {
         result = node_ask(m, "GOMSG pops restore");
-        jobs.restored += result != NULL ? (unsigned)json_int(result, "restored") : (unsigned)json_array_size(listed);
+        jobs.restored +=
+            result != NULL ? (unsigned)json_int(result, "restored") : (unsigned)json_array_size(listed);
     }
     json_decref(listed);
     json_decref(result);
@@ -106,7 +108,8 @@ static void restore_undecided_pops(void)
 
 static bool records_all_pops(void)
 {
-    return (world.kv_ack != ACK_LEADER || world.fsync_always) && cluster_count_log_lines("a pop is not recorded") == 0;
+    return (world.kv_ack != ACK_LEADER || world.fsync_always) &&
+           cluster_count_log_lines("a pop is not recorded") == 0;
 }
 
 static bool is_certain(const struct items *items, const struct item_request *r)
@@ -126,11 +129,13 @@ bool jobs_verify(struct workload *w)
         return false;
     for (unsigned n = 1; n <= items->count; n++) {
         repeated += lists.seen[n] && is_certain(items, &items->removal[n]);
-        if (!lists.seen[n] && items->removal[n].sent_ns == 0 && is_certain(items, &items->write[n]) && lost++ == 0)
+        if (!lists.seen[n] && items->removal[n].sent_ns == 0 && is_certain(items, &items->write[n]) &&
+            lost++ == 0)
             first_lost = n;
     }
-    sched_note("jobs: %u received, %u waiting, %u lost, %u repeated; pops: %u timed out, %u failed, %u restored",
-               jobs.received, lists.count, lost, repeated, jobs.timed_out, jobs.failed, jobs.restored);
+    sched_note(
+        "jobs: %u received, %u waiting, %u lost, %u repeated; pops: %u timed out, %u failed, %u restored",
+        jobs.received, lists.count, lost, repeated, jobs.timed_out, jobs.failed, jobs.restored);
     if (repeated > jobs.restored)
         world_fail("jobs: %u received jobs are in a list again, but only %u pops were restored", repeated,
                    jobs.restored);
