@@ -65,6 +65,7 @@ Test(pipelining, sent_records_do_not_commit_without_a_report)
 
     sim_begin(&s, 3);
     write_until_pipelined(10);
+    __atomic_store_n(&s.cut[2][1], true, __ATOMIC_SEQ_CST);
     __atomic_store_n(&s.cut[3][1], true, __ATOMIC_SEQ_CST);
     before_cut = end;
     for (int i = 0; i < 100; i++) {
@@ -72,7 +73,7 @@ Test(pipelining, sent_records_do_not_commit_without_a_report)
         sim_nap();
     }
     cr_assert_leq(committed(), before_cut);
-    sim_isolate(&s, 3, false);
+    sim_isolate(&s, 1, false);
     finish();
 }
 
