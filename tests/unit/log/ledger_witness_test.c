@@ -109,6 +109,16 @@ Test(witness, a_copy_that_lacks_one_sync_round_is_detected_after_a_crash)
     cr_assert(log_store_incomplete(r.s));
 }
 
+Test(witness, a_copy_that_is_longer_than_the_rewritten_manifest_is_detected)
+{
+    for (int i = 0; i < 10; i++)
+        write_record(&r);
+    copy_file("ledger", "copy");
+    write_record(&r);
+    reopen_with("copy");
+    cr_assert(log_store_incomplete(r.s));
+}
+
 Test(witness, a_second_old_copy_is_detected_too)
 {
     copy_file("ledger", "first");
