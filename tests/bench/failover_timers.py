@@ -34,14 +34,14 @@ sys.dont_write_bytecode = True
 TESTS = Path(__file__).resolve().parents[1]
 site.addsitedir(str(TESTS / "lib"))
 from load_resp import slot_of
-from local_cluster import QUEUE_PARTITIONS, Cluster, healthy, node_id, partitions
+from local_cluster import QUEUE_PARTITIONS, Cluster, healthy, node_id, partition_of_queue, partitions
 from node import Node, eventually
 from noisy_neighbour import NOISES
 from storm import DISTURBANCE
 from wire import Amqp, Kafka, Resp, RespError, batch
 
-LANES, SLOTS = 3, 16384
-ATTEMPT_S, PAUSE_S, WARM_UP_S, OBSERVE_S = 0.1, 0.005, 1, 3
+LANES, SLOTS = 4, 16384  # the partitions divide QUEUE_PARTITIONS, so partition_of_queue applies
+ATTEMPT_S, PAUSE_S, WARM_UP_S, OBSERVE_S = 0.3, 0.005, 1, 3
 STORM_TEST = TESTS / "integration" / "cluster" / "storm_test.py"
 SYMPTOMS = {
     "fenced": "will be declared down",
@@ -93,7 +93,8 @@ class Trial:
         )
 
     def amqp(self, lane: int) -> Iterator[float]:
-        gateways, queue = [n for n in self.nodes if n is not self.victim], f"probe{lane}"
+        gateways = [n for n in self.nodes if n is not self.victim]
+        queue = next(name for name in map(str, itertools.count()) if partition_of_queue(name) % LANES == lane)
         with contextlib.closing(Amqp(gateways[lane % len(gateways)].ports["amqp"])) as client:
             client.declare(queue)
             client.confirm_select()
