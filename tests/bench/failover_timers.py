@@ -64,6 +64,11 @@ def running_cluster(*options: str) -> Iterator[Cluster]:
 # ---- failover times
 
 
+def longest_gap(acknowledged: list[float], failure: float, end: float) -> float:
+    first = max((t for t in acknowledged if t < failure), default=failure)
+    return max(b - a for a, b in itertools.pairwise([first, *(t for t in acknowledged if t >= failure), end]))
+
+
 class Trial:
     """One failure, and the clients that observe it."""
 
@@ -112,6 +117,7 @@ class Trial:
             runs = {name: [pool.submit(list, probe(i)) for i in range(LANES)] for name, probe in probes.items()}
             time.sleep(WARM_UP_S)
             self.failed.set()
+            failure = time.monotonic()
             if how == signal.SIGKILL:
                 self.victim.kill()
             else:
@@ -119,10 +125,7 @@ class Trial:
             time.sleep(OBSERVE_S)
             self.over.set()
             end = time.monotonic()
-        return {
-            name: max(b - a for lane in lanes for a, b in itertools.pairwise([*lane.result(), end]))
-            for name, lanes in runs.items()
-        }
+        return {name: max(longest_gap(lane.result(), failure, end) for lane in lanes) for name, lanes in runs.items()}
 
 
 def measure_failover(options: list[str], how: signal.Signals, of_controller: bool) -> dict[str, float]:
