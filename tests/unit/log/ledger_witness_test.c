@@ -111,6 +111,8 @@ Test(witness, a_copy_that_lacks_one_sync_round_is_detected_after_a_crash)
 
 Test(witness, a_copy_that_is_longer_than_the_rewritten_manifest_is_detected)
 {
+    rig_close(&r); /* a new log would raise the generation too */
+    rig_open(&r);
     for (int i = 0; i < 10; i++)
         write_record(&r);
     copy_file("ledger", "copy");
