@@ -34,14 +34,14 @@ sys.dont_write_bytecode = True
 TESTS = Path(__file__).resolve().parents[1]
 site.addsitedir(str(TESTS / "lib"))
 from load_resp import slot_of
-from local_cluster import QUEUE_PARTITIONS, Cluster, healthy, node_id, partitions
+from local_cluster import QUEUE_PARTITIONS, Cluster, healthy, node_id, partition_of_queue, partitions
 from node import Node, eventually
 from noisy_neighbour import NOISES
 from storm import DISTURBANCE
 from wire import Amqp, Kafka, Resp, RespError, batch
 
-LANES, SLOTS = 3, 16384
-ATTEMPT_S, PAUSE_S, WARM_UP_S, OBSERVE_S = 0.1, 0.005, 1, 3
+LANES, SLOTS = 4, 16384  # the partitions divide QUEUE_PARTITIONS, so partition_of_queue applies
+ATTEMPT_S, PAUSE_S, WARM_UP_S, OBSERVE_S = 0.3, 0.005, 1, 3
 STORM_TEST = TESTS / "integration" / "cluster" / "storm_test.py"
 SYMPTOMS = {
     "fenced": "will be declared down",
@@ -62,6 +62,11 @@ def running_cluster(*options: str) -> Iterator[Cluster]:
 
 
 # ---- failover times
+
+
+def longest_gap(acknowledged: list[float], failure: float, end: float) -> float:
+    first = max((t for t in acknowledged if t < failure), default=failure)
+    return max(b - a for a, b in itertools.pairwise([first, *(t for t in acknowledged if t >= failure), end]))
 
 
 class Trial:
@@ -93,7 +98,8 @@ class Trial:
         )
 
     def amqp(self, lane: int) -> Iterator[float]:
-        gateways, queue = [n for n in self.nodes if n is not self.victim], f"probe{lane}"
+        gateways = [n for n in self.nodes if n is not self.victim]
+        queue = next(name for name in map(str, itertools.count()) if partition_of_queue(name) % LANES == lane)
         with contextlib.closing(Amqp(gateways[lane % len(gateways)].ports["amqp"])) as client:
             client.declare(queue)
             client.confirm_select()
@@ -111,6 +117,7 @@ class Trial:
             runs = {name: [pool.submit(list, probe(i)) for i in range(LANES)] for name, probe in probes.items()}
             time.sleep(WARM_UP_S)
             self.failed.set()
+            failure = time.monotonic()
             if how == signal.SIGKILL:
                 self.victim.kill()
             else:
@@ -118,10 +125,7 @@ class Trial:
             time.sleep(OBSERVE_S)
             self.over.set()
             end = time.monotonic()
-        return {
-            name: max(b - a for lane in lanes for a, b in itertools.pairwise([*lane.result(), end]))
-            for name, lanes in runs.items()
-        }
+        return {name: max(longest_gap(lane.result(), failure, end) for lane in lanes) for name, lanes in runs.items()}
 
 
 def measure_failover(options: list[str], how: signal.Signals, of_controller: bool) -> dict[str, float]:
