@@ -38,6 +38,8 @@ void listing_report_empty(const struct verb *v)
         what = "offsets";
     else if (strcmp(v->words, "link rejoin") == 0)
         what = "records to discard";
+    else if (strcmp(v->words, "pops list") == 0)
+        what = "pops are kept aside";
     else if (verb_has_action(v, "list"))
         what = noun_of(v)->plural;
     text = mem_strdup(what);

@@ -103,7 +103,7 @@ def closing_returns_a_held_pop(close):
             producer = send_write(primary, "LPUSH awaited pushed")
             for connection in [blocked, *(send_write(primary, pop) for pop in POPS)]:
                 close(connection)
-            eventually(lambda: len(primary.ctl("connection", "list", "--local")) <= 3)
+            eventually(lambda: b"pop " not in c.call("CLIENT", "LIST"))  # the server has seen them close
         assert producer.reply() == 1
         eventually(lambda: (sorted(contents(c)[0]), *contents(c)[1:]) == before)
         eventually(lambda: c.call("LRANGE", "awaited", 0, -1) == [b"pushed"])
