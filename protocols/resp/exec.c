@@ -402,7 +402,7 @@ bool exec_each_partition(struct exec *x, uint32_t from,
         }
         if (cluster && g.wrote)
             wait_note_write(x->s, i, g.end);
-        if (x->w->hold != NULL)
+        if (x->w->hold != NULL && x->cmd->id != COMMAND_INFO) /* monitoring must work while commits wait */
             exec_hold_for(x, &g);
         if (!more)
             break;

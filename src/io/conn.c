@@ -960,6 +960,9 @@ static void look_at(struct conn_impl *c, uint64_t now)
             return;
         }
     }
+    write_poll_peer(c);
+    if (c->dead)
+        return;
     output_look_at(c, now);
     if (c->pub.ops->tick != NULL && !c->dead)
         c->pub.ops->tick(&c->pub, now);

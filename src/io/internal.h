@@ -408,6 +408,7 @@ void output_trim_pools(struct worker *w, unsigned keep);
 /* write_progress.c */
 /* sock_write of `len` bytes of memory, for a connection with `progress`. */
 ssize_t write_with_progress(struct conn_impl *c, struct iovec *iov, int count, size_t len, bool more);
+void write_poll_peer(struct conn_impl *c);         /* may abort the connection */
 bool write_awaits_peer(const struct conn_impl *c); /* for the acknowledgement of reported bytes */
 
 /* listener.c */

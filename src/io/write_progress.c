@@ -37,12 +37,12 @@ static bool query_tcp(const struct conn_impl *c, uint64_t *ret_unacknowledged, b
     return true;
 }
 
-/* The socket has accepted the bytes before `written`. */
-static void report(struct conn_impl *c, uint64_t written)
+/* The socket has accepted the bytes before `written`. True: the peer has reset the connection. */
+static bool report(struct conn_impl *c, uint64_t written)
 {
     struct write_progress *p = c->progress;
     uint64_t unacknowledged;
-    bool is_reset;
+    bool is_reset = false;
 
     if (c->eof && query_tcp(c, &unacknowledged, &is_reset)) {
         p->sent = MAX_OF(p->sent, written - MIN_OF(written, unacknowledged));
@@ -51,6 +51,14 @@ static void report(struct conn_impl *c, uint64_t written)
         p->sent = p->attempted = written;
     }
     p->changed(p);
+    return is_reset;
+}
+
+/* No event announces an acknowledgement or a reset, and the protocol may be waiting for this report. */
+void write_poll_peer(struct conn_impl *c)
+{
+    if (c->eof && c->progress != NULL && report(c, c->sent))
+        conn_abort(&c->pub, ERR_CLOSED);
 }
 
 void conn_report_last_write(struct conn *conn)
@@ -58,7 +66,7 @@ void conn_report_last_write(struct conn *conn)
     struct conn_impl *c = conn_impl(conn);
 
     if (write_awaits_peer(c))
-        report(c, c->sent);
+        (void)report(c, c->sent);
 }
 
 bool write_awaits_peer(const struct conn_impl *c)
@@ -76,7 +84,7 @@ ssize_t write_with_progress(struct conn_impl *c, struct iovec *iov, int count, s
     n = sock_write(c, iov, count, -1, 0, more);
     errnum = errno;
     if (c->progress != NULL)
-        report(c, c->sent + (uint64_t)MAX_OF(n, (ssize_t)0));
+        (void)report(c, c->sent + (uint64_t)MAX_OF(n, (ssize_t)0));
     errno = errnum;
     return n;
 }

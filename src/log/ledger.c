@@ -881,7 +881,7 @@ int ledger_open(struct log_store *s)
     }
     if (err == 0)
         err = read_frames(&ld, &file);
-    if (err == 0 && ld.no_cluster && s->next_number > 1)
+    if (err == 0 && ld.no_cluster && s->table_count != 0)
         err = ERR_FOREIGN;
     if (err == ERR_CORRUPT || (err == 0 && ledger_point_precedes((struct ledger_point){ld.generation, ld.read}, reached)))
         err = give_up(&ld, path, err == 0);

@@ -252,10 +252,14 @@ void pop_outcomes_set(struct pop_outcomes *o, uint64_t number, enum pop_outcome 
 
 enum pop_outcome pop_outcomes_get(struct pop_outcomes *o, uint64_t origin, uint64_t number)
 {
-    const struct table *t = o->table;
+    struct table *t = o->table;
     enum pop_outcome outcome = POP_UNKNOWN;
 
     mutex_lock(&o->lock);
+    if (origin == t->origin && number / POP_OUTCOMES_MAX >= t->next_sequence) { /* the file is an old copy */
+        t->next_sequence = number / POP_OUTCOMES_MAX + 1;
+        t->forgotten = number;
+    }
     if (origin == t->origin && number / POP_OUTCOMES_MAX < t->next_sequence &&
         number % POP_OUTCOMES_MAX < t->slots_used) {
         uint64_t entry = load_slot(o, number);

@@ -824,11 +824,12 @@ static bool client_enabled_aof(struct parameters *all)
 }
 
 /* A client that turns persistence off does not want to wait for the disk. That lowers only the default of kv.ack,
- * and turning the same parameter on again, as after a bulk load, restores it. */
+ * and turning the same parameter on again, as after a bulk load, restores it. So does `appendonly yes`. */
 static const char *follow_persistence(struct exec *x, const struct parameter *p, struct slice value)
 {
     struct parameters *all = x->w->front->parameters;
     bool is_save = strcmp(p->name, "save") == 0;
+    const struct parameter *lowered_by;
     int64_t setting;
 
     if (x->s == NULL || config_of(x) == NULL || (!is_save && strcmp(p->name, "appendonly") != 0))
@@ -843,7 +844,8 @@ static const char *follow_persistence(struct exec *x, const struct parameter *p,
         __atomic_store_n(&all->lowered_ack, p, __ATOMIC_RELAXED);
         return set_option(x, "kv.ack", "leader");
     }
-    if (__atomic_load_n(&all->lowered_ack, __ATOMIC_RELAXED) != p)
+    lowered_by = __atomic_load_n(&all->lowered_ack, __ATOMIC_RELAXED);
+    if (lowered_by == NULL || (lowered_by != p && (is_save || !slice_ieq(value, "yes"))))
         return NULL;
     forget_lowered_ack(x->w->front);
     return setting == CONFIG_ACK_LEADER ? set_option(x, "kv.ack", "auto") : NULL;

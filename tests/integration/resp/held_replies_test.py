@@ -57,6 +57,7 @@ def a_read_waits_only_for_its_own_keys(ack):
                 readers = [send(primary, *(c.replace("{}", key) for c in commands)) for key in OTHER_KEYS]
                 eventually(lambda readers=readers: len(answered(readers)) > len(readers) // 2, 10)
                 assert all(c.reply() == expected for c in answered(readers)), commands
+            assert b"db0:keys=" in client(primary).call("INFO")
             readers = [send(primary, *commands) for commands, _ in DEPENDENT_READS]
             assert not answered(writers + readers)
         assert [c.reply() for c in readers] == [expected for _, expected in DEPENDENT_READS]

@@ -11,7 +11,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
 from held_replies import LONG_TIMERS, log_end, primary_cluster, primary_of, replicas_stopped, send, send_write
-from node import UNREACHABLE, Node, eventually
+from node import UNREACHABLE, Node, eventually, thread_held
 from redis_mode import change_mode
 from resp_commands import client, rows
 from runner import run_tests, test
@@ -107,6 +107,21 @@ def closing_returns_a_held_pop(close):
         assert producer.reply() == 1
         eventually(lambda: (sorted(contents(c)[0]), *contents(c)[1:]) == before)
         eventually(lambda: c.call("LRANGE", "awaited", 0, -1) == [b"pushed"])
+
+
+@test("faults")
+def a_long_pipeline_of_pops_returns_when_its_client_has_closed():
+    jobs = [b"%d" % i for i in range(3000)]
+    with standalone() as node:
+        c = client(node)
+        c.call("RPUSH", "list", *jobs)
+        connection = client(node)
+        with thread_held(node.process.pid, "sync"):
+            connection.send(connection.encode("RPOP", "list") * len(jobs))
+            connection.close()
+            eventually(lambda: b"cmd=rpop" in c.call("CLIENT", "LIST"))
+        eventually(lambda: b"cmd=rpop" not in c.call("CLIENT", "LIST"))
+        eventually(lambda: sorted(c.call("LRANGE", "list", 0, -1)) == sorted(jobs))
 
 
 @test

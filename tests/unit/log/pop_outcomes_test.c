@@ -124,3 +124,12 @@ Test(pop_outcomes, a_table_of_waiting_pops_takes_no_more)
     pop_outcomes_set(table, last, POP_SENT);
     cr_assert_gt(pop_outcomes_begin(table), last);
 }
+
+Test(pop_outcomes, a_pop_that_an_old_copy_never_saw_stays_unknown)
+{
+    uint64_t later = pop_with(POP_SENT) + POP_OUTCOMES_MAX;
+
+    cr_assert_eq(outcome_of(later), POP_UNKNOWN);
+    cr_assert_gt(pop_with(POP_SENT), later);
+    cr_assert_eq(outcome_of(later), POP_UNKNOWN);
+}
