@@ -62,10 +62,11 @@ static bool look_at_node(const struct topo_node *n, void *arg)
             p->heard = false;
         if (p->epoch != n->epoch)
             p->skew_count = 0;
+        if (p->epoch != n->epoch || !topo_node_alive(n)) /* a drain may be applied just before the fence */
+            p->fencing = p->unsure = false;
         p->epoch = n->epoch;
         p->state = n->state;
         p->state_since_us = member_now_us();
-        p->fencing = p->unsure = false;
         p->proposed_us = 0;
         m->dirty = true;
     }

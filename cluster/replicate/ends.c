@@ -2,15 +2,16 @@
 #include "base/err.h"
 #include "cluster/replicate/recovery_quorum.h"
 
-static bool is_complete(const struct rpart *part)
+/* A log that is on disk but not open would look like one that this replica does not have. */
+static bool open_all(struct rpart *part)
 {
     LIST_FOREACH (node, &part->logs) {
-        const struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+        int err = rlog_open(LIST_ENTRY(node, struct rlog, node));
 
-        if (l->log != NULL && log_failed(l->log) != 0 && !rlog_is_of_deleted_object(l))
+        if (err != 0 && err != ERR_NOT_FOUND)
             return false;
     }
-    return recovery_is_complete_here(part);
+    return true;
 }
 
 void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload)
@@ -31,13 +32,13 @@ void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req
     part = rpart_find(r, index); /* NULL: the request was routed before the start divided the partitions among the shards */
     /* Logs that were not closed cleanly know their ends when a step has scanned them. */
     if (part == NULL || !r->started || r->stopping || part->working == WORK_STEP || part->step_wanted || part->rec.epoch < epoch || partition_state(part->p) < PARTITION_OPEN ||
-        (part->rec.link_role >= LINK_STANDBY && !moved_logs_are_settled(part))) {
+        (part->rec.link_role >= LINK_STANDBY && !moved_logs_are_settled(part)) || (asks_completeness && !open_all(part))) {
         bus_reply(r->o.bus, req, ERR_AGAIN, SLICE_NONE);
         return;
     }
     buf_put_varint(&b, part->rec.epoch);
     if (asks_completeness)
-        buf_put_u8(&b, is_complete(part));
+        buf_put_u8(&b, recovery_is_complete_here(part));
     LIST_FOREACH(node, &part->logs)
     {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);

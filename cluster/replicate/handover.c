@@ -285,12 +285,27 @@ static bool leaves_commit_to_successor(const struct rlog *l)
     return synced_fears_a_tail(l) && insync_vouch_is_overdue(l->part);
 }
 
+/* A failed log cannot be drained, and the successor of a handover asks no other replica for its tail. */
+static bool successor_lacks_committed(const struct rlog *l)
+{
+    const struct rpart *part = l->part;
+
+    if (part->rec.lag_allowance == 0 || log_failed(l->log) == ERR_NOT_FOUND || rlog_is_of_deleted_object(l))
+        return false;
+    for (unsigned i = 0; i < part->follower_count; i++)
+        if (part->followers[i].node_id == part->handover->to)
+            return (l->pos[i].known ? l->pos[i].end : 0) < log_hw(l->log);
+    return true;
+}
+
 static bool drained(struct rpart *part)
 {
     LIST_FOREACH(node, &part->logs)
     {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
 
+        if (l->log != NULL && log_failed(l->log) != 0 && successor_lacks_committed(l))
+            return false;
         if (l->log == NULL || log_failed(l->log) != 0)
             continue;
         if (log_hw(l->log) < log_end(l->log) && !leaves_commit_to_successor(l))

@@ -3,6 +3,7 @@
  *
  * Copies in a page cache do not count, so a recovery quorum may include replicas that lost power. Writes at
  * ack level quorum need no fsync while the whole ISR keeps up. When a member is late, they get one. */
+#include "base/err.h"
 #include "base/features.h"
 #include "cluster/replicate/private.h"
 #include "partition/cache_mode.h"
@@ -157,7 +158,8 @@ bool majority_bound_holds(struct rpart *part, struct lag_bound bound)
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
         int64_t needed;
 
-        if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
+        /* A failed log counts too: the members that leave the sets may have its only other copy. */
+        if (l->log == NULL || l->pos == NULL || log_failed(l->log) == ERR_NOT_FOUND)
             continue;
         needed = synced_offset_required(l);
         if (reached_within(l, bound, ON_DISK) >= needed || rlog_is_of_deleted_object(l))

@@ -46,6 +46,7 @@ struct pull {
     bool asked;        /* the survey is over */
     bool needs_quorum; /* a recovery quorum */
     bool hurries;      /* ... and no other replica is waited for */
+    bool asks_again;   /* ... unless one has failed: then all that are alive */
     bool resigns;
     struct topo_partition_change resignation;
     struct pull_item *items; /* owned */
@@ -218,7 +219,8 @@ static void ask_again(struct pull *p)
                p->part->rec.epoch, p->part->rec.lag_allowance + 1);
     replica_survey_restart(&p->survey);
     p->n = p->at = 0;
-    p->asked = p->trims = p->hurries = false;
+    p->asked = p->trims = false;
+    p->asks_again = true;
     p->fresh = NULL;
     p->silent = 0;
     p->not_before_us = replication_now_us() + QUICK_AGAIN_US;
@@ -228,19 +230,17 @@ static void ask_again(struct pull *p)
 /* True: the answers are sufficient. */
 static bool ask_ends(struct pull *p)
 {
-    bool done = !p->resigns && replica_survey_poll(&p->survey);
+    bool done = replica_survey_poll(&p->survey);
 
-    if (p->needs_quorum && (p->resigns || !recovery_has_quorum(&p->survey))) {
-        p->resigns = p->resigns || recovery_is_hopeless(&p->survey, &p->resignation);
-        if (p->resigns) { /* until the record changes, which ends the pull */
-            handover_propose_resignation(p->part, &p->resignation);
-            p->not_before_us = replication_now_us() + RESIGN_AGAIN_US;
-        } else if (done) {
+    if (p->needs_quorum && !recovery_has_quorum(&p->survey)) {
+        p->resigns = recovery_is_hopeless(&p->survey, &p->resignation);
+        if (p->resigns)
+            replication_arm_soon(p->r);
+        else if (done)
             ask_again(p);
-        }
         return false;
     }
-    if (!done && !p->hurries)
+    if (!done && !(p->hurries && (!p->asks_again || recovery_heard_all_alive(&p->survey))))
         return false;
     replica_survey_stop(&p->survey);
     if (p->recovers_tail)
@@ -256,6 +256,12 @@ static void discount(struct pull *p, uint32_t node)
         replica_survey_find(&p->survey, node)->state = SURVEY_GIVEN_UP;
 }
 
+static void note_local_failure(struct pull *p)
+{
+    if (p->needs_quorum && !p->resigns)
+        p->resigns = recovery_can_yield(p->part, &p->resignation);
+}
+
 static void skip_failed(struct pull *p)
 {
     discount(p, p->items[p->at++].node);
@@ -266,7 +272,7 @@ static bool try_later(struct pull *p, uint32_t node, int err)
 {
     uint64_t now = replication_now_us();
 
-    if (node == p->silent || (p->needs_quorum && !p->survey.is_patient && err != ERR_AGAIN)) {
+    if (node == p->silent || (p->needs_quorum && !p->survey.is_patient && err != ERR_AGAIN && err != ERR_BUSY)) {
         p->since_us = now;
         p->silent = node;
         return true;
@@ -347,6 +353,7 @@ bool pull_waits_for_room(struct rlog *l)
     if (p == NULL || p->recovers_tail || (!p->needs_quorum && !synced_is_promised(l)))
         return false;
     DIAG_EVERY(DIAG_WARN, "no space for another replica's records; the partition waits", "log=\"%s\"", log_dir(l->log));
+    note_local_failure(p);
     p->long_told = 0;
     p->not_before_us = replication_now_us() + AGAIN_US;
     return true;
@@ -416,6 +423,8 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, struct fe
             return;
         if (err != 0) {
             diag_error("cannot fetch a log from a replica", "log=\"%s\" node=%u error=%s", log_dir(l->log), it->node, err_name(err));
+            if (log_failed(l->log) != 0)
+                note_local_failure(p);
             skip_failed(p);
         }
         return;
@@ -565,6 +574,11 @@ static void go_on(struct pull *p)
         replication_arm_soon(p->r); /* which comes back */
         return;
     }
+    if (p->resigns) { /* until the record changes, which ends the pull */
+        handover_propose_resignation(part, &p->resignation);
+        p->not_before_us = replication_now_us() + RESIGN_AGAIN_US;
+        return;
+    }
     p->asked = p->asked || ask_ends(p);
     if (!p->asked)
         return;
@@ -592,6 +606,7 @@ static void go_on(struct pull *p)
         }
         return;
     }
+    CHECK(!p->resigns);
     if (pass == PASS_REPLICAS && must_go_round_again(p))
         return;
     if (p->needs_quorum && !recovery_has_quorum(&p->survey)) {

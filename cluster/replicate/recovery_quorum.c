@@ -14,6 +14,12 @@ bool recovery_is_complete_here(const struct rpart *part)
 
     if (me < 0 || part->repair != NULL || partition_state(part->p) == PARTITION_FAILED)
         return false;
+    LIST_FOREACH (node, &part->logs) {
+        const struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        if (l->log != NULL && log_failed(l->log) != 0 && !rlog_is_of_deleted_object(l))
+            return false;
+    }
     return !(log_store_incomplete(part->r->o.logs) && (part->rec.last_known >> me & 1));
 }
 
@@ -40,6 +46,30 @@ bool recovery_has_quorum(const struct replica_survey *s)
     return complete > s->part->rec.lag_allowance || all_are_incomplete(s);
 }
 
+bool recovery_heard_all_alive(const struct replica_survey *s)
+{
+    const struct topology *v = topology_view(s->part->r->o.topology);
+
+    for (unsigned i = 0; i < s->count; i++)
+        if (s->nodes[i].state != SURVEY_ANSWERED && topo_node_alive(topo_node_find(v, s->nodes[i].id)))
+            return false;
+    return true;
+}
+
+bool recovery_can_yield(const struct rpart *part, struct topo_partition_change *ret_resignation)
+{
+    const struct topology *v = topology_view(part->r->o.topology);
+    const struct topo_partition *p = topo_partition_at(v, part->index);
+    struct topo_partition_change next;
+
+    topo_change_of(ret_resignation, p);
+    topo_set_add(&ret_resignation->last_known, part->r->node_id);
+    topo_change_go_offline(ret_resignation);
+    next = *ret_resignation;
+    topo_change_elect(v, &next, 0);
+    return p->version == part->rec.version && next.leader != 0;
+}
+
 static void remove_member(struct topo_partition_change *c, uint32_t node)
 {
     topo_set_remove(&c->insync, node);
@@ -54,17 +84,12 @@ bool recovery_is_hopeless(const struct replica_survey *s, struct topo_partition_
     const struct topo_partition *p = topo_partition_at(v, part->index);
     struct topo_partition_change c;
 
-    if (p->version != part->rec.version)
+    if (p->version != part->rec.version || !recovery_heard_all_alive(s))
         return false;
     topo_change_of(&c, p);
-    for (unsigned i = 0; i < s->count; i++) {
-        const struct survey_node *n = &s->nodes[i];
-
-        if (n->state != SURVEY_ANSWERED && topo_node_alive(topo_node_find(v, n->id)))
-            return false;
-        if (is_incomplete(n))
-            remove_member(&c, n->id);
-    }
+    for (unsigned i = 0; i < s->count; i++)
+        if (is_incomplete(&s->nodes[i]))
+            remove_member(&c, s->nodes[i].id);
     if (!recovery_is_complete_here(part))
         remove_member(&c, part->r->node_id);
     if (topo_has_recovery_quorum(v, &c))

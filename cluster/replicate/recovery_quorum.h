@@ -7,6 +7,9 @@
 bool recovery_is_complete_here(const struct rpart *part);
 /* Whether this replica and those that answered have all committed records between them. */
 bool recovery_has_quorum(const struct replica_survey *s);
+bool recovery_heard_all_alive(const struct replica_survey *s);
+/* For a leader that cannot store the tail. True: the change makes another replica the leader. */
+bool recovery_can_yield(const struct rpart *part, struct topo_partition_change *ret_resignation);
 /* True: too few replicas are left. The change takes the partition offline. */
 bool recovery_is_hopeless(const struct replica_survey *s, struct topo_partition_change *ret_resignation);
 

@@ -256,7 +256,7 @@ void repair_done(struct rpart *part, int err)
     part->repair = NULL;
     ASTORE(&part->damaged, false);
     end(p);
-    if (part->role == PARTITION_FOLLOWER)
+    if (part->role == PARTITION_FOLLOWER && !part->step_wanted)
         fetcher_follow(part);
     if (part->rec.leader == 0) { /* perhaps by the mask: the record is read again */
         part->seen = UINT32_MAX;

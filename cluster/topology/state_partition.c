@@ -393,7 +393,9 @@ int topo_apply_partition_change(struct topo_state *s, struct reader *r, struct t
             list[i].chosen = 0;
         list[i].lag_allowance = list[i].accepts_loss ? 0 : p->lag_allowance;
         list[i].needs_tail = p->needs_tail;
-        list[i].is_handover = p->leader != 0 && by == p->leader;
+        list[i].is_handover = p->leader != 0 && by == p->leader && !p->needs_tail;
+        if (list[i].leader == 0 && p->leader != 0)
+            topo_change_elect(&s->v, &list[i], 0); /* a resignation */
         put(s, &e, p, &list[i]);
         ret->id++;
     }
@@ -483,7 +485,8 @@ int topo_apply_partition_insync(struct topo_state *s, struct reader *r, struct t
         if (p->insync >> i & 1 && !topo_set_has(&c.insync, p->members[i]))
             topo_change_left(&s->v, &c, p->members[i]);
     c.needs_tail = false;
-    q.sets_allowance &= c.insync.count >= topo_min_insync_of(&s->v, c.replicas.count) && subset(&was_insync, &c.insync);
+    if (q.sets_allowance && (c.insync.count < topo_min_insync_of(&s->v, c.replicas.count) || !subset(&was_insync, &c.insync)))
+        return ERR_MISMATCH; /* the other sets would not be empty */
     if (q.sets_allowance)
         c.lag_allowance = 0; /* so that the eligible replicas are forgotten */
     topo_change_settle(&s->v, &c);

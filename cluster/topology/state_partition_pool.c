@@ -77,6 +77,7 @@ static void shrink(struct topo_partition_change *c, struct topo_replica_set keep
         topo_set_add(&keep, c->insync.nodes[i]);
     c->replicas = c->insync = keep;
     c->adding.count = 0;
+    c->lag_allowance = 0; /* a free partition has no records to lose */
 }
 
 /* Adds a partition unless one is `reused`. */

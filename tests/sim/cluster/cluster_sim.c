@@ -200,11 +200,13 @@ static int run_apart(const struct options *o, const char *self, uint64_t seed, u
     while (n > 0)
         mem_free(argv[--n]);
     if (status != 0)
-        printf("replay: ./cluster_sim --seed %llu --ms %llu --replicas %u%s%s%s%s%s%s%s --trace FILE --dir DIR\n",
-               (unsigned long long)seed, (unsigned long long)ms, (unsigned)o->replicas, o->harsh != 0 ? " --harsh 1" : "",
-               o->faults == NULL ? "" : " --faults '", o->faults == NULL ? "" : o->faults,
-               o->faults == NULL ? "" : "'", o->clients == NULL ? "" : " --clients '",
-               o->clients == NULL ? "" : o->clients, o->clients == NULL ? "" : "'");
+        printf("replay: ./cluster_sim --seed %llu --ms %llu --replicas %u%s%s%s%s%s%s%s --trace FILE --dir "
+               "DIR\n",
+               (unsigned long long)seed, (unsigned long long)ms, (unsigned)o->replicas,
+               o->harsh != 0 ? " --harsh 1" : "", o->faults == NULL ? "" : " --faults '",
+               o->faults == NULL ? "" : o->faults, o->faults == NULL ? "" : "'",
+               o->clients == NULL ? "" : " --clients '", o->clients == NULL ? "" : o->clients,
+               o->clients == NULL ? "" : "'");
     if (o->dir == NULL) {
         remove = mem_printf("rm -rf %s", dir);
         CHECK(system(remove) == 0);

@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/err.h"
+#include "cluster/topology/lag_allowance.h"
 #include "world.h"
 
 static const struct topo_partition *record(void)
@@ -137,4 +138,18 @@ Test(lag_allowance, a_snapshot_keeps_it)
     cr_assert_eq((int)topo_partition_at(&copy.v, 0)->lag_allowance, 2);
     topo_state_free(&copy);
     buf_fini(&bytes);
+}
+
+Test(lag_allowance, a_resignation_that_comes_too_late_leaves_a_leader)
+{
+    struct topo_partition_change c;
+    struct buf b = {0};
+
+    begin(3, 3, 1);
+    fence(member(0));
+    topo_change_of(&c, record());
+    topo_change_go_offline(&c);
+    topo_cmd_partition_change(&b, member(1), &c, 1);
+    cr_assert_eq(world_apply(&b), 0);
+    cr_assert(record()->leader != 0 && record()->needs_tail);
 }

@@ -322,6 +322,19 @@ Test(lease, who_is_being_fenced_or_is_not_that_node_gets_none, .init = controlle
     expect_answer(0, false);
 }
 
+Test(lease, a_drain_does_not_cancel_a_proposed_fence, .init = controller, .fini = end)
+{
+    struct buf drain = {0};
+
+    controller_peer(m, 2)->fencing = true;
+    topo_cmd_node_drain(&drain, 2, TOPO_DRAIN_REPLICAS);
+    cr_assert_eq(world_apply(&drain), 0);
+    member_topology_changed(m);
+    hear(2, 1);
+    end_round(0);
+    expect_answer(0, false);
+}
+
 /* Node 2 is silent for two seconds, and the tick proposes to fence it. */
 static struct topology_proposal *fence(void)
 {

@@ -3,6 +3,8 @@
 #include <criterion/criterion.h>
 #include <pthread.h>
 
+#include "base/err.h"
+#include "log/private.h"
 #include "partition/cache_mode.h"
 #include "topic_queue_fixture.h"
 
@@ -269,5 +271,69 @@ Test(majority, a_cache_commits_on_the_whole_isr_and_survives_the_recovery)
     assert_stays_uncommitted(main_log(1));
     kill_1_and_reconnect_2();
     assert_value(2, "cached");
+    sim_end(&s);
+}
+
+/* Only nodes 1 and 3 have the records of the returned log, which belongs to `node`. */
+static struct log *commit_topic_without_2(uint32_t node)
+{
+    struct log *l;
+
+    create_topic("t", 1, NULL);
+    l = open_topic(1, "t", 0);
+    append(l, 1, 10);
+    cr_assert(SIM_WAIT(same_ends("t", 0, 1, 1)));
+    sim_isolate(&s, 2, true);
+    append(l, 4, 10);
+    cr_assert(SIM_WAIT(log_hw(l) == 5));
+    log_close(l);
+    return open_topic(node, "t", 0);
+}
+
+Test(majority, a_leader_whose_log_has_failed_keeps_its_other_copy_known)
+{
+    struct log *l;
+
+    begin();
+    l = commit_topic_without_2(1);
+    log_fail(l, ERR_IO, "a test", 0);
+    log_close(l);
+    sim_fence(&s, 3, false);
+    wait_briefly();
+    cr_assert(sim_has_last_known(&s, 0) && record().lag_allowance == 1);
+    sim_end(&s);
+}
+
+Test(majority, no_handover_goes_to_a_member_that_lacks_records_of_a_failed_log)
+{
+    struct log *l;
+
+    begin();
+    l = commit_topic_without_2(1);
+    log_fail(l, ERR_IO, "a test", 0);
+    log_close(l);
+    sim_isolate(&s, 2, false);
+    cr_assert(
+        SIM_WAIT(replication_acked(s.node[1].r, sim_partition(&s, 1, 0), log_end(main_log(1)), false) == 2));
+    replication_hand_over(s.node[1].r, 0, 2);
+    wait_briefly();
+    l = open_topic(2, "t", 0);
+    cr_assert(sim_leader(&s, 0) == 1 || log_end(l) == 5);
+    log_close(l);
+    sim_end(&s);
+}
+
+Test(majority, a_new_leader_that_cannot_store_the_tail_yields)
+{
+    struct log *l;
+
+    begin();
+    l = commit_topic_without_2(2);
+    log_fail(l, ERR_IO, "a test", 0);
+    log_close(l);
+    sim_fence(&s, 1, false);
+    sim_activate(&s, 1);
+    sim_isolate(&s, 2, false);
+    assert_value(3, "old");
     sim_end(&s);
 }
