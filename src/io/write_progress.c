@@ -6,6 +6,7 @@
 #include <netinet/tcp.h>
 #include <sys/ioctl.h>
 
+#include "base/err.h"
 #include "io/internal.h"
 
 void conn_watch_writes(struct conn *conn, struct write_progress *p)
