@@ -569,7 +569,7 @@ def value_of(member, option):
     return member.gomsg("config", "get", option)[0]["value"]
 
 
-@test("slow", "faults")
+@test("slow", "faults", "default-acks")
 def options_that_all_nodes_have_alike_are_the_clusters():
     with Cluster(3, "--cluster.lease=900ms") as c:
         healthy(c)
