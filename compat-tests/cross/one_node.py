@@ -101,7 +101,7 @@ def all_three_at_once(_t):
 
         def resp():
             r = n.redis()
-            for i in range(3000):
+            for i in range(500):  # each write waits for an fsync
                 r.set("k%d" % (i % 50), i)
                 same(r.get("k%d" % (i % 50)), str(i))
 
