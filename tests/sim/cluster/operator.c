@@ -178,7 +178,7 @@ static bool needs_forced_election(const json_t *partition, const json_t *nodes)
         return false;
     /* One of two replicas is no majority. */
     if (r.count == 2 || 2 * r.active <= r.count)
-        return feature_is_selected("reassignment");
+        return feature_is_selected("reassignment") || world.replicas == 2;
     return had_total_power_failure && !is_synced;
 }
 
@@ -246,6 +246,7 @@ void operator_step(void)
         else if (m->process != 0 && (running == NULL || is_lost[running->node_id]))
             running = m;
     }
-    if (running != NULL && (had_total_power_failure || feature_is_selected("reassignment")))
+    if (running != NULL &&
+        (had_total_power_failure || feature_is_selected("reassignment") || world.replicas == 2))
         recover_offline_partitions(running);
 }
