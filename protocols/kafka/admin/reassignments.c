@@ -220,12 +220,14 @@ static void cancel(const struct alteration *x, const struct topo_partition *home
 {
     struct topo_reassignment running,
         requested = {.replicas = topo_move_request(x->view, e->topic_id, e->index)};
+    /* As in ListPartitionReassignments, a request overrides the reassignment that it is about to replace. */
+    bool is_met = requested.replicas.count != 0 && topo_reassignment_is_met(&requested, home);
 
-    if (topo_transit_source(x->view, home->index) != TRANSIT_EVACUATING &&
+    if (!is_met && topo_transit_source(x->view, home->index) != TRANSIT_EVACUATING &&
         topo_reassignment_get(x->view, home->index, kafka_replication_factor(x->s), &running) &&
         !topo_reassignment_is_met(&running, home))
         e->replicas = running.origin;
-    else if (requested.replicas.count == 0 || topo_reassignment_is_met(&requested, home))
+    else if (requested.replicas.count == 0 || is_met)
         (void)kafka_admin_refused(refusal, KAFKA_ERR_NO_REASSIGNMENT_IN_PROGRESS);
 }
 
