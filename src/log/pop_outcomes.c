@@ -78,6 +78,7 @@ static bool map_file(struct pop_outcomes *o)
     if (o->fd >= 0 && allocate(o->fd))
         mapped = mmap(NULL, sizeof(struct table), PROT_READ | PROT_WRITE, MAP_SHARED, o->fd, 0);
     if (mapped != MAP_FAILED) {
+        (void)madvise(mapped, sizeof(struct table), MADV_DONTFORK); /* a forked debugger must not reach it */
         o->table = mapped;
         return true;
     }

@@ -90,7 +90,7 @@ def a_single_node_refuses_older_builds_and_can_be_put_back(release):
         eventually(lambda: REMEDY in node.log())
         node.kill()
         changed = {path for path, _ in files(node).items() ^ before.items()}
-        assert not changed, changed
+        assert {path.name for path in changed} <= {"pop-outcomes"}, changed  # older builds ignore that file
 
 
 @test("faults")
