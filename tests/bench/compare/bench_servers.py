@@ -134,6 +134,10 @@ class Server(contextlib.ExitStack):
         return 1024 * sum(map(int, re.findall(r"RssAnon:\s+(\d+)", status)))
 
 
+# The peers do not wait for an fsync either.
+PEER_DURABILITY = ["--kv.ack=leader", "--log.ack_level=quorum", "--amqp.early_transient_confirm=true"]
+
+
 @contextlib.contextmanager
 def gomsg(settings: Settings, protocol: str, nodes: int, *options: str, with_link: bool = False) -> Iterator[Server]:
     with Server("GoMsg") as server:
@@ -144,6 +148,7 @@ def gomsg(settings: Settings, protocol: str, nodes: int, *options: str, with_lin
         for i, ports in enumerate(members):
             own = [f"--{name}.listen=127.0.0.1:{port}" for name, port in ports.items()]
             own += [f"--node.data_dir=n{i}", f"--node.name=n{i}", "--node.threads=1"]
+            own += PEER_DURABILITY
             if with_link:
                 server.link_port = free_port()
                 own.append(f"--cluster.link_listen=127.0.0.1:{server.link_port}")
