@@ -2,11 +2,15 @@
 """Measures both effects of the cluster's timers: how long a failover takes, and how often one is false.
 
     failover_timers.py times [--rounds 5] [--cluster.OPTION=VALUE ...]
+    failover_timers.py pauses [--rounds 5] [--cluster.OPTION=VALUE ...]
     failover_timers.py false [--seconds 10] [--busy CORES] [--cluster.OPTION=VALUE ...]
 
 `times` kills or pauses the controller or another node. It prints the longest gap between two acknowledged writes
 to a partition, for each protocol. An AMQP write also includes its delivery. The clients stop using the failed node
 at once; tests/fault/failover_bench.py measures client libraries with their own timeouts.
+
+`pauses` prints the same for a node that leads nothing and is paused for a second, and for a graceful stop. Each
+client waits 5 ms between its writes, which the gaps include.
 
 `false` runs each storm and flood beside processes that keep the cores busy, and counts what no failure explains.
 The storms are those of tests/integration/cluster/storm_test.py, which always use the default timers.
@@ -110,7 +114,7 @@ class Trial:
                     client.ack(client.delivery()[0])
                     yield time.monotonic()
 
-    def run(self, how: signal.Signals) -> dict[str, float]:
+    def run(self, how: signal.Signals, resumes: bool = False) -> dict[str, float]:
         """The longest gap of each protocol, in seconds."""
         probes = {"Redis": self.redis, "Kafka": self.kafka, "AMQP": self.amqp}
         with ThreadPoolExecutor(len(probes) * LANES) as pool:
@@ -122,31 +126,45 @@ class Trial:
                 self.victim.kill()
             else:
                 self.victim.signal(how)
+            if resumes:
+                time.sleep(1)
+                self.victim.resume()
             time.sleep(OBSERVE_S)
             self.over.set()
             end = time.monotonic()
         return {name: max(longest_gap(lane.result(), failure, end) for lane in lanes) for name, lanes in runs.items()}
 
 
-def measure_failover(options: list[str], how: signal.Signals, of_controller: bool) -> dict[str, float]:
+def measure_failover(options: list[str], how: signal.Signals, of_controller: bool, follows: bool) -> dict[str, float]:
     with running_cluster(f"--cluster.total_partitions={LANES}", *options) as cluster:
         first = cluster.members[0]
         Kafka(first.ports["kafka"]).create_topic("probes", LANES)
         eventually(lambda: {p["leader"] for p in partitions(first)} == set(map(node_id, cluster.members)), 60)
         controller = cluster.controller()
         victim = controller if of_controller else next(n for n in cluster.members if n is not controller)
-        gaps = Trial(cluster, victim).run(how)
+        if follows:
+            first.gomsg("cluster", "drain", node_id(victim))
+            eventually(lambda: node_id(victim) not in {p["leader"] for p in partitions(first)}, 60)
+        gaps = Trial(cluster, victim).run(how, resumes=follows)
         for node in cluster.members:
             node.kill()
         return gaps
 
 
-def print_times(rounds: int, options: list[str]) -> None:
-    for of_controller, how in itertools.product((True, False), (signal.SIGKILL, signal.SIGSTOP)):
-        rows = [measure_failover(options, how, of_controller) for _ in range(rounds)]
+# The signal, whether the node is the controller, and whether it only follows.
+TRIALS = {
+    "times": list(itertools.product((signal.SIGKILL, signal.SIGSTOP), (True, False), [False])),
+    "pauses": [(signal.SIGSTOP, False, True), (signal.SIGTERM, False, False), (signal.SIGTERM, True, False)],
+}
+
+
+def print_times(what: str, rounds: int, options: list[str]) -> None:
+    for how, of_controller, follows in TRIALS[what]:
+        rows = [measure_failover(options, how, of_controller, follows) for _ in range(rounds)]
         columns = {name: [row[name] * 1000 for row in rows] for name in rows[0]}
         figures = "  ".join(f"{name} {statistics.median(ms):.0f} ({max(ms):.0f})" for name, ms in columns.items())
-        print(f"{how.name} of {'the controller' if of_controller else 'another node':14}  {figures} ms, median (worst)")
+        victim = "a follower" if follows else "the controller" if of_controller else "another node"
+        print(f"{how.name} of {victim:14}  {figures} ms, median (worst)")
 
 
 # ---- false failovers
@@ -200,13 +218,13 @@ def print_false_failovers(seconds: float, busy: int, options: list[str]) -> None
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=["times", "false"])
+    parser.add_argument("what", choices=[*TRIALS, "false"])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=10)
     parser.add_argument("--busy", type=int, default=len(os.sched_getaffinity(0)))
     args, options = parser.parse_known_args()
-    if args.what == "times":
-        print_times(args.rounds, options)
+    if args.what in TRIALS:
+        print_times(args.what, args.rounds, options)
     else:
         print_false_failovers(args.seconds, args.busy, options)
 
