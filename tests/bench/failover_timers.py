@@ -143,7 +143,7 @@ def measure_failover(options: list[str], how: signal.Signals, of_controller: boo
         controller = cluster.controller()
         victim = controller if of_controller else next(n for n in cluster.members if n is not controller)
         if follows:
-            first.gomsg("cluster", "drain", node_id(victim))
+            first.ctl("cluster", "drain", node_id(victim))
             eventually(lambda: node_id(victim) not in {p["leader"] for p in partitions(first)}, 60)
         gaps = Trial(cluster, victim).run(how, resumes=follows)
         for node in cluster.members:
