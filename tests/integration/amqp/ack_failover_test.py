@@ -14,7 +14,7 @@ from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, que
 from corruption import synced
 from harness_settings import PATIENCE
 from local_cluster import Cluster, partition_of_queue
-from node import UNREACHABLE, Node, eventually
+from node import UNREACHABLE, Node, eventually, thread_held
 from runner import run_tests, test
 from wire import Amqp, AmqpClosed, crc32c, longstr, shortstr
 
@@ -266,9 +266,10 @@ def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -
             filled(c, queue, 2)
             assert c.get(queue, no_ack=True)[3] == b"0"
             behind.pause()
-            assert c.get(queue, no_ack=True)[3] == b"1"
-            c.method(1, 60, 70, b"\0\0" + shortstr(queue) + b"\1")
-            assert idle(c, 0.2), "empty, though a replica that may lead next still has the message"
+            with thread_held(leader.pid, "sync"):  # or the other two would commit
+                assert c.get(queue, no_ack=True)[3] == b"1"
+                c.method(1, 60, 70, b"\0\0" + shortstr(queue) + b"\1")
+                assert idle(c, 0.2), "empty, though a replica that may lead next still has the message"
             behind.resume()
             c.expect(60, 72)
 

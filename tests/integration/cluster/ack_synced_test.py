@@ -267,7 +267,7 @@ def forwarded_acks_need_an_fsync_only_before_a_synchronous_reply():
         tag = c.delivery()[0]
         time.sleep(0.2)  # lets the sync thread finish its round
         with ThreadPoolExecutor(1) as pool:
-            with thread_held(other.process.pid, "sync"):
+            with thread_held(other.process.pid, "sync"), thread_held(gateway.process.pid, "sync"):
                 for _ in range(5):
                     c.ack(tag)
                     tag = c.delivery()[0]
