@@ -600,7 +600,7 @@ static uint32_t any_successor(struct rpart *part)
         uint32_t id = part->rec.nodes[i];
         uint64_t epoch;
 
-        if (id == part->r->node_id || !(part->rec.insync >> i & 1) || !record_node_active(part->r, id, &epoch) || topo_node_unfitness(topo_node_find(v, id)) >= least)
+        if (id == part->r->node_id || id == part->inherited_from || !(part->rec.insync >> i & 1) || !record_node_active(part->r, id, &epoch) || topo_node_unfitness(topo_node_find(v, id)) >= least)
             continue;
         least = topo_node_unfitness(topo_node_find(v, id));
         best = id;

@@ -144,6 +144,8 @@ struct rpart {
     uint64_t vouch_round;    /* ... this sync round, */
     uint64_t vouch_us;       /* which was asked for then */
     struct handover *handover; /* owned */
+    uint32_t inherited_from; /* the former leader, if this node became the leader while it was stopping; or 0 */
+    bool passed_on;          /* shutdown_handover.c has begun a handover of it */
     int32_t carried_epoch;   /* following: the leader of that epoch carried its queues in memory here; -1: nobody did */
     int64_t carried_at;      /* ... and how far its main log was here then */
     uint32_t insync_known;

@@ -1,7 +1,8 @@
 /* Graceful shutdown: gets every acknowledged write onto other nodes before this node stops.
  *
  *     handover   hands over every partition that it leads (handover.c); stalled handovers restart
- *     following  subscribes to the new leaders, which commit nothing without a member that they have not heard
+ *     following  subscribes to the new leaders. They commit nothing without a member that they have not heard,
+ *                and if one stops too, its successor needs this replica. Passes on what it has been given meanwhile
  *     shipping   stops serving; followers of the partitions that it still leads fetch the rest
  *
  * The stopping thread waits here and polls the partitions by mail to the data workers. */
@@ -9,7 +10,7 @@
 #include "cluster/replicate/private.h"
 
 #define LEAVE_US 10000000 /* how long a stopping node retries handovers */
-#define FOLLOW_US 200000  /* how long it then waits for the new leaders */
+#define FOLLOW_US 1500000 /* how long it then waits for the new leaders */
 #define SHIP_US 1000000   /* how long it then waits for the remaining followers */
 
 bool leave_is_under_way(const struct repl_shard *r)
@@ -85,6 +86,22 @@ static void deliver_final_check(struct worker *w, struct mail *m)
     ASTORE(&r->left, true);
 }
 
+/* Only once, or nodes that all stop would pass a partition around. */
+static bool is_settled(struct rpart *part)
+{
+    if (!rpart_in_sync(part, part->r->node_id))
+        return true;
+    if (part->rec.leader != part->r->node_id)
+        return leader_has_answered(part);
+    if (!rpart_leads(part) || part->working == WORK_STEP)
+        return false;
+    if (part->inherited_from != 0 && !part->passed_on) {
+        part->passed_on = true;
+        handover_to_any(part);
+    }
+    return !part->passed_on || part->handover == NULL;
+}
+
 static void deliver_follow_check(struct worker *w, struct mail *m)
 {
     struct repl_shard *r = CONTAINER_OF(m, struct repl_shard, leave_mail);
@@ -92,8 +109,8 @@ static void deliver_follow_check(struct worker *w, struct mail *m)
 
     (void)w;
     RPART_FOREACH (part, r) {
-        if (r->started && !r->stopping && rpart_in_sync(part, r->node_id) && part->rec.leader != r->node_id)
-            follows &= leader_has_answered(part);
+        if (r->started && !r->stopping && partitions_lease_ok(r->o.partitions))
+            follows &= is_settled(part);
     }
     ASTORE(&r->shipped, follows);
     ASTORE(&r->left, true);

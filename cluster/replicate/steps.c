@@ -435,6 +435,8 @@ void step_done(struct rpart *part)
         end_leading(part);
     part->role = partition_role(part->p);
     part->epoch = part->target.epoch;
+    if (leave_is_under_way(r) && part->leader != 0 && part->target.leader == r->node_id)
+        part->inherited_from = part->leader;
     part->leader = part->role == PARTITION_FOLLOWER ? part->target.leader : 0;
     reset_link_state(part);
     if (part->leader == r->node_id)

@@ -617,7 +617,8 @@ def first_line_of_last(c, commands):
 @test("slow", "faults")
 def who_is_sent_to_a_successor_is_not_sent_back():
     """Clients follow MOVED at once and give up after five. So nobody is sent to a successor that has not heard of it yet, for a second."""
-    with formed(node_threads=1, cluster_failure_timeout="20s", cluster_replica_lag_max="60s") as cluster:
+    # With min_insync 3, one follower can delay a commit.
+    with formed(node_threads=1, cluster_failure_timeout="20s", cluster_replica_lag_max="60s", cluster_min_insync=3) as cluster:
         at = cluster.controller()
         key, to = key_led_by(cluster, at), other_than(cluster, at)
         to_id = next(n["node"] for n in at.ctl("cluster", "nodes") if n["name"] == to.name)
