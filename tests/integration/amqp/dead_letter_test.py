@@ -2,6 +2,7 @@
 lost, and nothing comes twice."""
 
 import collections
+import contextlib
 import glob
 import json
 import os
@@ -18,7 +19,7 @@ from amqp_methods import bind, count, delete_queue, exchange, into, publish, pub
 from corruption import cut_power
 from disks import shimmed
 from harness_settings import PATIENCE
-from node import UNREACHABLE, Node, eventually
+from node import UNREACHABLE, Node, eventually, thread_held
 from rig import fault_cluster
 from runner import report_skip, run_tests, test
 from wire import Amqp, AmqpClosed, longstr, shortstr
@@ -195,9 +196,8 @@ def queues_that_nobody_opens_go_on_after_a_move_under_the_same_leader():
 
 
 def each_step_waits_for_its_commit(cluster):
-    """A paused follower holds up commits for a second at least, until it is fenced."""
-    leader = cluster.controller()  # so the pause holds up no change of the topology
-    follower = next(n for n in cluster.living() if n is not leader)
+    """While the disks of both followers hang, nothing is synced."""
+    leader = cluster.controller()
     source, target = queue_led_by(cluster, leader, "source"), queue_led_by(cluster, leader, "target")
     c, looks = amqp(leader), amqp(leader)
     looks.declare("in memory", exclusive=True)
@@ -211,19 +211,18 @@ def each_step_waits_for_its_commit(cluster):
     looks.declare("heir", exclusive=True)
     deleter.declare(deleted, arguments=into("heir", x_max_length=0))
     time.sleep(0.1)
-    paused = time.monotonic()  # it is silent from the signal on, while pause() waits for a thread that syncs
-    follower.pause()
-    deleter.publish(deleted, b"0")  # its intent is never committed, and need not be
-    deleter.method(1, 50, 40, b"\0\0" + shortstr(deleted) + b"\4")
-    for _ in range(3):
-        c.publish(source, b"0")
-        c.publish("from memory", b"0")
-        time.sleep(0.05)
-    arrived = count(looks, "in memory"), count(looks, target)
-    late = time.monotonic() - paused > 0.8
-    follower.resume()
-    assert late or arrived[0] == 1, "sent before its intent was committed"
-    assert late or arrived[1] < 4, "the next were sent before the target had committed"
+    with contextlib.ExitStack() as held:
+        for follower in (n for n in cluster.living() if n is not leader):
+            held.enter_context(thread_held(follower.pid, "sync"))
+        deleter.publish(deleted, b"0")  # its intent is never committed, and need not be
+        deleter.method(1, 50, 40, b"\0\0" + shortstr(deleted) + b"\4")
+        for _ in range(3):
+            c.publish(source, b"0")
+            c.publish("from memory", b"0")
+            time.sleep(0.05)
+        arrived = count(looks, "in memory"), count(looks, target)
+    assert arrived[0] == 1, "sent before its intent was committed"
+    assert arrived[1] < 4, "the next were sent before the target had committed"
     eventually(lambda: count(looks, "in memory") == count(looks, target) == 4)
     eventually(lambda: count(looks, "heir") == 1)
 
