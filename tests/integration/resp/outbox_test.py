@@ -2,6 +2,7 @@
 kill -9, power cuts, failover, handover and cut networks."""
 
 import binascii
+import contextlib
 import itertools
 import site
 import struct
@@ -15,7 +16,7 @@ from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
 from amqp_methods import bind, count, exchange, table
 from backups import SMALL, back_up, restored
 from corruption import cut_power
-from node import UNREACHABLE, Node, eventually
+from node import UNREACHABLE, Node, eventually, thread_held
 from outbox_load import Writers, drain, values
 from refusals import command_error
 from runner import LONG, run_tests, test
@@ -374,21 +375,20 @@ def partition_of(key):
 
 
 def nothing_leaves_before_it_is_committed(cluster):
-    """A paused follower holds up commits until it is fenced, and an exclusive queue needs none."""
+    """While the disks of both followers hang, nothing is synced. An exclusive queue needs no commit."""
     leader = cluster.controller()
-    follower = next(n for n in cluster.living() if n is not leader)
     c, r, queue = amqp(leader), leader.resp(20), queue_led_by(cluster, leader)
     r.call("AUTH", "rig", "rig")
     c.declare(queue, exclusive=True)
     assert r.call("GOMSG", "PUBLISH", "", queue, "first") == 1
     eventually(lambda: count(c, queue) == 1 and not leader.ctl("outbox", "--local"), retry=UNREACHABLE)
-    follower.pause()
-    r.send(r.encode("GOMSG", "PUBLISH", "", queue, "second"))
-    eventually(lambda: count(c, queue) == 2 or leader.ctl("outbox", "--local"), retry=UNREACHABLE)
-    arrived = count(c, queue)
-    in_sync = all(p["insync"].count(",") == 2 for p in leader.ctl("cluster", "partitions"))
-    follower.resume()
-    assert arrived == 1 or not in_sync, "sent before its intent was committed"
+    with contextlib.ExitStack() as held:
+        for follower in (n for n in cluster.living() if n is not leader):
+            held.enter_context(thread_held(follower.pid, "sync"))
+        r.send(r.encode("GOMSG", "PUBLISH", "", queue, "second"))
+        eventually(lambda: count(c, queue) == 2 or leader.ctl("outbox", "--local"), retry=UNREACHABLE)
+        arrived = count(c, queue)
+    assert arrived == 1, "sent before its intent was committed"
     eventually(lambda: count(c, queue) == 2 and healthy(cluster), retry=UNREACHABLE)
 
 
