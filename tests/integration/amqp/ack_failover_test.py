@@ -11,12 +11,12 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, queue_led_by
-from corruption import synced
+from corruption import cut_power, synced
 from harness_settings import PATIENCE
 from local_cluster import Cluster, partition_of_queue
 from node import UNREACHABLE, Node, eventually, thread_held
 from runner import run_tests, test
-from wire import Amqp, AmqpClosed, crc32c, longstr, shortstr
+from wire import Amqp, AmqpClosed, longstr, shortstr
 
 
 def begin(c: Amqp) -> None:
@@ -134,15 +134,19 @@ def move(cluster: Cluster, queue: str, to: Node) -> None:
     eventually(lambda: cluster.leader_of_queue(queue) is to, retry=UNREACHABLE)
 
 
-def as_if_power_was_cut(node: Node, ledger: bytes) -> None:
-    """What the disk held when that ledger was written, found by another boot: the boot id stands in its
-    first frame (src/log/ledger.c)."""
-    (size,) = struct.unpack(">I", ledger[:4])
-    head = bytearray(ledger[8:8 + size])
-    head[2 + 16] ^= 0xff
-    with open(os.path.join(node.data, "ledger"), "wb") as f:
-        f.write(struct.pack(">II", size, crc32c(head)) + head + ledger[8 + size:])
-    os.unlink(os.path.join(node.data, "raft", "ledger-position"))  # it would have been as old
+def sync_marks(node: Node) -> dict[Path, bytes]:
+    """The commit journal belongs to them, because a start replays it into the manifest."""
+    data = Path(node.data)
+    return {path: path.read_bytes() for path in (data / "ledger", *data.glob("*journal*"))}
+
+
+def as_if_power_was_cut(node: Node, marks: dict[Path, bytes]) -> None:
+    for path in sync_marks(node):
+        path.unlink()
+    for path, content in marks.items():
+        path.write_bytes(content)
+    Path(node.data, "raft", "ledger-position").unlink()  # it would have been as old
+    cut_power(node)
 
 
 @test("slow", "faults")
@@ -154,7 +158,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         synced(cluster)
         for n in nodes:
             n.ctl("config", "set", "log.fsync", "never")
-        ledgers = [open(os.path.join(n.data, "ledger"), "rb").read() for n in nodes]
+        marks = [sync_marks(n) for n in nodes]
         c, p = amqp(nodes[0]), amqp(nodes[0])
         c.consume(queue, no_ack=True)
         for _ in range(15):
@@ -164,8 +168,8 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         eventually(lambda: glob.glob(os.path.join(nodes[0].data, "p-*/queue/*/checkpoint")))
         for n in nodes:
             n.kill()
-        for n, ledger in zip(nodes, ledgers):
-            as_if_power_was_cut(n, ledger)
+        for n, its_marks in zip(nodes, marks):
+            as_if_power_was_cut(n, its_marks)
             n.start()
         eventually(lambda: healthy(cluster), 60, retry=UNREACHABLE)
         move(cluster, queue, nodes[1])
