@@ -49,16 +49,31 @@ TestSuite(pop_outcomes, .init = open_table, .fini = remove_table);
 
 Test(pop_outcomes, a_kill_makes_every_outcome_final)
 {
-    uint64_t sent = pop_with(POP_SENT), waiting = pop_with(POP_WAITING), sending = pop_with(POP_WAITING);
-    uint64_t unsent = pop_with(POP_UNSENT), later;
-    pid_t child = fork();
+    uint64_t sent, waiting, sending, unsent, later, numbers[4];
+    int status, from_child[2];
+    pid_t child;
 
+    pop_outcomes_close(table);
+    cr_assert_eq(pipe(from_child), 0);
+    child = fork();
     if (child == 0) {
-        pop_outcomes_set(table, sending, POP_SENDING);
-        raise(SIGKILL);
+        const enum pop_outcome outcomes[] = {POP_SENT, POP_WAITING, POP_SENDING, POP_UNSENT};
+
+        table = pop_outcomes_open(dir, true);
+        for (size_t i = 0; i < 4; i++) {
+            numbers[i] = pop_outcomes_begin(table);
+            pop_outcomes_set(table, numbers[i], outcomes[i]);
+        }
+        raise(write(from_child[1], numbers, sizeof(numbers)) > 0 ? SIGKILL : SIGTERM);
     }
-    cr_assert_eq(waitpid(child, NULL, 0), child);
-    reopen(true);
+    cr_assert_eq(waitpid(child, &status, 0), child);
+    cr_assert(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
+    cr_assert_eq(read(from_child[0], numbers, sizeof(numbers)), sizeof(numbers));
+    sent = numbers[0];
+    waiting = numbers[1];
+    sending = numbers[2];
+    unsent = numbers[3];
+    table = pop_outcomes_open(dir, true);
     later = pop_with(POP_WAITING);
     cr_assert_gt(later, unsent);
     cr_assert_eq(outcome_of(sent), POP_SENT);

@@ -529,6 +529,7 @@ Test(replicate, the_silence_before_a_fence_is_deducted_from_the_wait)
     topo_cmd_node_state(&b, old, sim_epoch(&s, old), TOPO_NODE_FENCED, TOPO_NODE_LEASE_MAY_RUN);
     topo_cmd_node_state_add_silence(&b, SILENT_MS);
     cr_assert_eq(sim_apply(&s, &b), 0);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, leader_of("k"), 0)) == PARTITION_LEADER));
     end_us = partition_former_lease_end(sim_partition(&s, leader_of("k"), 0));
     cr_assert_geq(end_us, fenced_us + LEFT_US);
     cr_assert_leq(end_us, clock_mono_us() + LEFT_US);
