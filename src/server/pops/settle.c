@@ -2,6 +2,7 @@
  * is released in between, which is safe because a final outcome never changes. */
 #include <stdlib.h>
 
+#include "partition/purpose.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/pop_return.h"
 #include "server/pops/private.h"
@@ -12,10 +13,7 @@ static int refusal(const struct server *s, const struct partition *p)
 {
     if (partition_role(p) < PARTITION_OPENING || partition_state(p) == PARTITION_FAILED)
         return ERR_NOT_LEADER;
-    if (partition_role(p) != PARTITION_LEADER || partition_state(p) != PARTITION_OPEN ||
-        !server_has_majority(s))
-        return ERR_AGAIN;
-    return 0;
+    return partition_may(p, TO_MAINTAIN) && server_has_majority(s) ? 0 : ERR_AGAIN;
 }
 
 int pops_enter(struct server *s, uint32_t partition, struct partition_guard *g)
