@@ -13,6 +13,8 @@ node:
   data_dir: ./data
   # Node name shown to clients and in metrics; empty: the host name
   name: ''
+  # Machine that runs this node; replicas on one machine fsync at ack level quorum; empty: the kernel's boot ID. Cluster only
+  machine: ''
   # Rack or zone of this node; the replicas of a partition are spread across racks. Cluster only
   rack: ''
   # Number of worker threads; 0: one per core

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
@@ -265,6 +266,7 @@ static void put_request(struct fetcher *f, struct buf *b, bool wait)
     }
     q.follower = (struct fetch_shard){f->r->index, ALOAD(&f->r->all->active_shards)};
     q.leader = (struct fetch_shard){f->shard, f->peer->leader_shards};
+    q.machine = f->r->level >= MAJORITY_COMMIT_LEVEL ? f->r->o.machine : 0;
     fetch_request_put(b, &q);
     buf_put_slice(b, buf_slice(&parts));
     buf_put_slice(b, buf_slice(&positions));

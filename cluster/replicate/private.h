@@ -236,6 +236,7 @@ struct rlog {
     uint32_t min_insync;  /* of its topic (rule 23); 0: none of its own */
     struct list late_node; /* majority_commit.c: in r->late, while a majority has [.., late_end) but some ISR member lacks it */
     int64_t late_end;
+    int64_t fsync_below; /* shared_machine.c: up to here, only fsynced copies advance the high watermark */
     uint64_t late_since_us;
     int64_t cache_end;    /* leading a main log: no batch from here on was written in cache mode */
     bool was_cache;
@@ -333,6 +334,7 @@ struct session {
 struct rpeer {
     struct list node;
     uint32_t node_id;
+    uint64_t machine; /* according to its last fetch request; 0: unknown */
     unsigned leader_shards, follower_shards; /* its number of shards, according to its last response and request */
     struct fetcher *fetchers[BUS_SHARDS_MAX]; /* owned; by its shard; NULL: nothing is followed there */
     struct session *sessions[BUS_SHARDS_MAX]; /* owned; by its shard; NULL: it never fetched */
@@ -642,6 +644,9 @@ bool majority_bound_holds(struct rpart *part, struct lag_bound bound); /* in all
 int64_t majority_isr_offset(const struct rlog *l); /* how much of it the whole ISR has */
 void majority_watch_late_members(struct rlog *l, uint64_t now); /* after the high watermark was updated */
 void majority_soon(struct repl_shard *r, uint64_t now);
+
+/* shared_machine.c; leading */
+void shared_machine_update(struct rlog *l); /* before the high watermark is updated */
 
 /* invariants.c */
 void rpart_check(const struct rpart *part);

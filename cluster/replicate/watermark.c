@@ -48,6 +48,7 @@ void watermark_hasten_vouch(struct rpart *part)
 static void advance(struct rlog *l, int64_t on_majority, uint64_t now)
 {
     struct rpart *part = l->part;
+    bool on_disk_only = rpart_is_single_copy(part) || log_hw(l->log) < l->fsync_below;
     int64_t end, hw;
 
     if (part->link_role == LINK_STANDBY)
@@ -75,13 +76,13 @@ static void advance(struct rlog *l, int64_t on_majority, uint64_t now)
         const struct rpos *pos = &l->pos[i];
         int64_t has = pos->known ? pos->end : 0;
 
-        if (rpart_is_single_copy(part))
+        if (on_disk_only)
             has = MIN_OF(has, pos->durable);
         if (!watermark_counts(part, &part->followers[i], pos, now))
             continue;
         hw = MIN_OF(hw, has);
     }
-    if (rpart_is_single_copy(part) || count_bits(part->rec.insync) == 1) {
+    if (on_disk_only || count_bits(part->rec.insync) == 1) {
         hw = MIN_OF(hw, log_durable(l->log));
         if (log_durable(l->log) < end)
             log_request_sync(l->log);
@@ -105,6 +106,7 @@ void watermark_update(struct rlog *l)
     if (l->log == NULL || l->pos == NULL || l->departed || !rpart_leads(l->part) || l->part->working == WORK_STEP || !log_replicated(l->log))
         return;
     now = replication_now_us();
+    shared_machine_update(l);
     on_majority = majority_fsynced_offset(l, now);
     advance(l, on_majority, now);
     if (on_majority > log_synced(l->log))

@@ -287,6 +287,7 @@ static void add(struct log_commit *c, struct log *l, int64_t end, bool synced)
     if (l->memory)
         return;
     c->store = l->store;
+    synced = synced || (replicated && ALOAD(&l->quorum_needs_fsync));
     if (replicated)
         add_wait(c, l, end, synced);
     if (replicated && synced)
@@ -342,7 +343,7 @@ bool log_committed(const struct log *l, int64_t end)
     if (commits_at_synced(l))
         return end <= log_synced(l);
     if (ALOAD(&l->replicated))
-        return end <= ALOAD(&l->hw);
+        return end <= (ALOAD(&l->quorum_needs_fsync) ? log_synced(l) : ALOAD(&l->hw));
     return l->memory || store_fsync(l->store) == LOG_FSYNC_NEVER || end <= ALOAD(&l->durable);
 }
 

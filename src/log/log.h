@@ -64,6 +64,7 @@ int log_store_open(const struct log_store_options *options, struct workers *ws, 
 /* A clean stop: syncs everything, writes checkpoints with the clean mark, joins the threads. All logs must be closed. */
 /* Age of the sync round that is running, 0: none (rule 25). Any thread, cheap. */
 uint32_t log_store_sync_age_ms(const struct log_store *s);
+struct slice log_store_boot_id(const struct log_store *s); /* zeros if the kernel does not tell */
 /* The directory was used in another boot and not closed cleanly: what was not synced may be lost (rule 4, D7). True at every start until it was told. Any thread. */
 bool log_store_power_lost(const struct log_store *s);
 /* The cluster knows it now (the node has registered), or there is none. */
@@ -334,6 +335,8 @@ bool log_request_synced(struct log *l, int64_t end);
 enum log_ack_level { LOG_ACK_DEFAULT, LOG_ACK_QUORUM, LOG_ACK_SYNCED };
 void log_set_ack_level(struct log *l, enum log_ack_level level);
 bool log_acks_synced(const struct log *l);
+/* While set, every commit of this replicated log waits for the synced offset. `log.fsync: never` clears it. Returns whether that changed. */
+bool log_set_quorum_needs_fsync(struct log *l, bool on);
 /* Whether log_commit_add of [.., end) would have nothing to wait for; any thread. */
 bool log_committed(const struct log *l, int64_t end);
 /* True: already satisfied, `done` will not be called. False: `done` is called later on the worker. */

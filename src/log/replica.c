@@ -156,6 +156,12 @@ void log_set_ack_level(struct log *l, enum log_ack_level level)
         ASTOREX(&l->ack_level, (uint8_t)level);
 }
 
+bool log_set_quorum_needs_fsync(struct log *l, bool on)
+{
+    on = on && store_fsync(l->store) != LOG_FSYNC_NEVER;
+    return ALOADX(&l->quorum_needs_fsync) != on && __atomic_exchange_n(&l->quorum_needs_fsync, on, __ATOMIC_SEQ_CST) != on;
+}
+
 void log_store_set_acks_synced(struct log_store *s, bool on)
 {
     ASTOREX(&s->opt.acks_synced, on);

@@ -301,6 +301,11 @@ static void read_boot_id(uint8_t out[16])
     buf_fini(&b);
 }
 
+struct slice log_store_boot_id(const struct log_store *s)
+{
+    return slice_of(s->boot_id, sizeof(s->boot_id));
+}
+
 static void empty_trash(struct log_store *s)
 {
     int fd = openat(s->dirfd, "trash", O_RDONLY | O_DIRECTORY | O_CLOEXEC);

@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
@@ -575,6 +576,14 @@ bool server_has_only_copy(void *arg, uint32_t partition)
     return only;
 }
 
+/* Containers have the boot ID of their host. */
+static uint64_t machine_of(const struct server *s)
+{
+    struct slice name = s->config->node_machine[0] != '\0' ? slice_str(s->config->node_machine) : log_store_boot_id(s->logs);
+
+    return siphash13(name.data, name.len, 0, 0) | 1;
+}
+
 int server_start_cluster(struct server *s)
 {
     struct replication_options o = {
@@ -589,6 +598,7 @@ int server_start_cluster(struct server *s)
         .replica_lag_max_ms = (uint32_t)s->config->cluster_replica_lag_max_ms,
         .lease_ms = (uint32_t)s->config->cluster_lease_ms,
         .min_insync = (uint32_t)s->config->cluster_min_insync,
+        .machine = machine_of(s),
         .role_changed = role_changed,
         .mark_synced = server_mark_synced_partitions,
         .arg = s,

@@ -132,11 +132,14 @@ class Node:
         return ["--%s.listen=%s:%d" % (p, self.host, self.ports[p]) for p in PROTOCOLS if p in self.ports]
 
     def ack_options(self):
-        """Leaves alone what the test sets itself, and earlier releases, which have these levels by default."""
+        """Each node stands for a machine. Leaves alone what the test sets itself, and earlier releases."""
         own = " ".join([*self.args, *getattr(self.cluster, "config", ())])
-        if not declared.weak_acks or "--config" in own or self.program != os.path.join(BUILD, "gomsgd"):
+        if self.program != os.path.join(BUILD, "gomsgd"):
             return []
-        return ["--%s=%s" % option for option in WEAK_ACKS.items() if option[0] not in own]
+        options = {} if self.cluster is None else {"node.machine": os.path.basename(self.root)}
+        if declared.weak_acks and "--config" not in own:
+            options |= WEAK_ACKS
+        return ["--%s=%s" % option for option in options.items() if option[0] not in own]
 
     def command(self):
         options = self.listen_options() if self.cluster is None else self.cluster.options_of(self)

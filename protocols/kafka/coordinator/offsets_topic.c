@@ -205,7 +205,13 @@ static int compare(struct step *s)
 
 static int check_committed(struct step *s, struct partition_guard *g)
 {
-    return log_committed(g->main, s->mirror->main_end) ? 0 : ERR_MORE;
+    int64_t end = s->mirror->main_end;
+
+    if (log_committed(g->main, end))
+        return 0;
+    if (end <= log_hw(g->main)) /* only an fsync is missing, which no client may be waiting for */
+        (void)log_request_synced(g->main, end);
+    return ERR_MORE;
 }
 
 static int append_batch(struct stream *stream, struct reader *records)

@@ -148,7 +148,7 @@ def gomsg(settings: Settings, protocol: str, nodes: int, *options: str, with_lin
         for i, ports in enumerate(members):
             own = [f"--{name}.listen=127.0.0.1:{port}" for name, port in ports.items()]
             own += [f"--node.data_dir=n{i}", f"--node.name=n{i}", "--node.threads=1"]
-            own += PEER_DURABILITY
+            own += [*PEER_DURABILITY, f"--node.machine=n{i}"]
             if with_link:
                 server.link_port = free_port()
                 own.append(f"--cluster.link_listen=127.0.0.1:{server.link_port}")

@@ -160,6 +160,16 @@ def by_default_a_cluster_acknowledges_only_what_a_majority_has_fsynced():
         check_while_disks_hang(followers, writes | kafka_transaction(leader, "plain"), run_once(weaker))
 
 
+@test("faults", "default-acks")
+def replicas_on_one_machine_fsync_at_ack_level_quorum():
+    quorum = "--kv.ack=quorum", "--log.ack_level=quorum", "--node.machine="
+    with Cluster(3, *ONE_PARTITION, *quorum, "--cluster.replica_lag_max=60s") as cluster:
+        leader, *followers = roles(cluster)
+        writes = default_writes(leader, followers[0])
+        weaker = {"acks=1": producer(leader, "one", acks=1)}
+        check_while_disks_hang(followers, writes | kafka_transaction(leader, "plain"), run_once(weaker))
+
+
 @test("slow", "faults", "default-acks")
 def each_option_lowers_only_its_own_writes():
     with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s") as cluster:

@@ -43,6 +43,7 @@ void machine_start(struct machine *m)
     argv[n++] = mem_strdup(world.program);
     argv[n++] = mem_printf("--node.data_dir=%s", disk_root(m->disk));
     argv[n++] = mem_printf("--node.name=%s", m->name);
+    argv[n++] = mem_printf("--node.machine=%s", world.seed % 5 == 4 ? "shared" : m->name);
     argv[n++] = mem_printf("--cluster.seeds=%s", m->seeds != NULL ? m->seeds : seeds);
     argv[n++] = mem_printf("--cluster.listen=10.0.0.%u:9000", m->host);
     argv[n++] = mem_printf("--resp.listen=10.0.0.%u:6379", m->host);

@@ -337,3 +337,57 @@ Test(majority, a_new_leader_that_cannot_store_the_tail_yields)
     assert_value(3, "old");
     sim_end(&s);
 }
+
+static void begin_on_machines(uint64_t first, uint64_t second, uint64_t third)
+{
+    sim_init(&s, 3, 1);
+    s.sync_ms = 3600000;
+    s.lag_max_ms = 60000;
+    s.machine[1] = first;
+    s.machine[2] = second;
+    s.machine[3] = third;
+    sim_begin(&s, 3);
+    cr_assert(SIM_WAIT(record().lag_allowance == 1));
+    commit(1, "old");
+}
+
+static void hold_fsyncs_of_followers(void)
+{
+    log_store_set_cut(s.node[2].store, pass, pass, &disk);
+    log_store_set_cut(s.node[3].store, pass, pass, &disk);
+    pthread_mutex_lock(&disk);
+}
+
+Test(majority, copies_on_one_machine_commit_only_with_an_fsync)
+{
+    int64_t end;
+
+    begin_on_machines(7, 7, 7);
+    end = set(1, "new");
+    cr_assert(SIM_WAIT(log_hw(main_log(1)) >= end));
+    hold_fsyncs_of_followers();
+    end = set(1, "newer");
+    cr_assert(SIM_WAIT(log_hw(main_log(1)) >= end));
+    cr_assert_not(log_committed(main_log(1), end));
+    (void)log_request_synced(main_log(1), end);
+    pthread_mutex_unlock(&disk);
+    cr_assert(SIM_WAIT(log_committed(main_log(1), end)));
+    sim_end(&s);
+}
+
+Test(majority, a_pending_commit_needs_an_fsync_when_the_other_machine_leaves)
+{
+    int64_t end;
+
+    begin_on_machines(7, 7, 8);
+    cr_assert(log_committed(main_log(1), log_end(main_log(1))));
+    sim_isolate(&s, 3, true);
+    hold_fsyncs_of_followers();
+    end = set(1, "new");
+    sim_fence(&s, 3, false);
+    cr_assert(SIM_WAIT(sim_insync(&s, 0) == 2));
+    assert_stays_uncommitted(main_log(1));
+    pthread_mutex_unlock(&disk);
+    cr_assert(SIM_WAIT(log_committed(main_log(1), end)));
+    sim_end(&s);
+}

@@ -149,6 +149,7 @@ void sim_start(struct sim *s, uint32_t id)
                                     .snapshot_keep_bytes = s->snapshot_keep_bytes};
     struct replication_options ro = {.replica_lag_max_ms = s->lag_max_ms, .lease_ms = 200, .queue_segment_bytes = s->segment_bytes};
 
+    ro.machine = s->machine[id];
     n->sim = s;
     n->id = id;
     n->dir = mem_printf("%s/node-%u", s->dir, id);

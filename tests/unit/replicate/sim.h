@@ -31,6 +31,7 @@ struct sim {
     uint32_t lag_max_ms;
     enum log_fsync fsync;
     uint32_t sync_ms;
+    uint64_t machine[SIM_NODES + 1]; /* by id; 0: unknown */
     bool lost_power; /* nodes say so when they start */
     uint64_t segment_bytes, snapshot_log_bytes, snapshot_keep_bytes;
     const char *failpoint; /* of every node's store */
