@@ -106,7 +106,8 @@ void fetch_request_put(struct buf *b, const struct fetch_request *q)
 {
     bool sharded = q->follower.count > 1 || q->leader.count > 1;
 
-    buf_put_u8(b, (sharded ? FETCH_SHARDS_VERSION : FETCH_VERSION) | (q->machine != 0 ? FETCH_HAS_MACHINE : 0));
+    buf_put_u8(b, (sharded ? FETCH_SHARDS_VERSION : FETCH_VERSION) | (q->machine != 0 ? FETCH_HAS_MACHINE : 0) |
+                      (q->is_stopping ? FETCH_STOPPING : 0));
     if (q->machine != 0)
         buf_put_be64(b, q->machine);
     if (sharded) {
@@ -124,7 +125,8 @@ int fetch_request_get(struct reader *r, struct fetch_request *ret)
     uint8_t version = reader_u8(r);
 
     ret->machine = version & FETCH_HAS_MACHINE ? reader_be64(r) : 0;
-    version &= (uint8_t)~FETCH_HAS_MACHINE;
+    ret->is_stopping = version & FETCH_STOPPING;
+    version &= (uint8_t)~(FETCH_HAS_MACHINE | FETCH_STOPPING);
     ret->follower = ret->leader = (struct fetch_shard){0, 1};
     if (version == FETCH_SHARDS_VERSION) {
         shard_get(r, &ret->follower);

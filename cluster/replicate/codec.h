@@ -2,7 +2,7 @@
  *
  * FETCH request
  *   u8 version | be64 session (0: begin anew) | u max wait ms | u max bytes
- *   with 0x80 in the version (level 15): be64 the follower's machine follows it
+ *   with 0x80 in the version (level 15): be64 the follower's machine follows it; with 0x40 (level 15): the follower is stopping
  *   version 2 (only if a node has several shards) has after the version: u8 follower's shard | u8 its shards | u8 leader's shard | u8 its shards
  *   u count, count x partition:  u partition | u8 flags | v epoch
  *                                SUBSCRIBE: its logs follow below, those that are not listed have end 0.  MORE: not all of them yet.  PIECES: always set; level 14 sends no LONG without it
@@ -41,6 +41,7 @@
 #define FETCH_VERSION 1
 #define FETCH_SHARDS_VERSION 2
 #define FETCH_HAS_MACHINE 0x80
+#define FETCH_STOPPING 0x40
 
 /* Which log: of a partition, its main log, a queue's, a topic partition's. */
 struct log_key {
@@ -65,6 +66,7 @@ struct fetch_shard {
 struct fetch_request {
     uint64_t session;
     uint64_t machine; /* 0: not sent */
+    bool is_stopping;
     uint32_t wait_ms, max_bytes;
     uint64_t parts; /* how many partition entries follow */
     struct fetch_shard follower, leader;

@@ -266,7 +266,10 @@ static void put_request(struct fetcher *f, struct buf *b, bool wait)
     }
     q.follower = (struct fetch_shard){f->r->index, ALOAD(&f->r->all->active_shards)};
     q.leader = (struct fetch_shard){f->shard, f->peer->leader_shards};
-    q.machine = f->r->level >= MAJORITY_COMMIT_LEVEL ? f->r->o.machine : 0;
+    if (f->r->level >= MAJORITY_COMMIT_LEVEL) {
+        q.machine = f->r->o.machine;
+        q.is_stopping = f->r->leave_until_us != 0;
+    }
     fetch_request_put(b, &q);
     buf_put_slice(b, buf_slice(&parts));
     buf_put_slice(b, buf_slice(&positions));

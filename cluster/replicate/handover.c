@@ -335,6 +335,17 @@ static bool successor_has_synced(struct rpart *part, uint64_t now)
     return now - h->since_us > DRAIN_SYNCED_US / 2;
 }
 
+/* A node that stops may choose any successor, and its clients are waiting. */
+static bool finds_better_successor(struct rpart *part, uint64_t now)
+{
+    const struct handover *h = part->handover;
+
+    if (!leave_is_under_way(part->r) || (now - h->since_us < LATE_MEMBER_US && !successor_is_stopping(part, h->to)))
+        return false;
+    part->ready_successor = successor_instead_of(part, h->to);
+    return part->ready_successor != 0;
+}
+
 void handover_progress(struct rpart *part)
 {
     struct handover *h = part->handover;
@@ -349,7 +360,11 @@ void handover_progress(struct rpart *part)
     case RESUMING:
         break;
     case DRAINING:
-        if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now) && !awaits_late_member(part, now))
+        if (finds_better_successor(part, now))
+            resume_held_up(part, "another replica is ready sooner");
+        else if (successor_is_stopping(part, h->to) && !leave_is_under_way(part->r))
+            resume(part, "the next leader is stopping");
+        else if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now) && !awaits_late_member(part, now))
             send(part);
         else if (now - h->since_us > (rpart_is_single_copy(part) || h->awaited_fsync ? DRAIN_SYNCED_US : DRAIN_US))
             resume_held_up(part, "in-sync replicas did not catch up in time");
@@ -535,14 +550,15 @@ static void put_record(struct rpart *part, struct buf *b, uint32_t to)
     }
 }
 
-static void begin(struct repl_shard *r, uint32_t partition, uint32_t to)
+void handover_begin(struct rpart *part, uint32_t to)
 {
-    struct rpart *part = rpart_find(r, partition);
+    struct repl_shard *r = part->r;
+    uint32_t partition = part->index;
     int member = record_member(&part->rec, to);
     uint64_t epoch;
 
     if (part->role != PARTITION_LEADER || part->handover != NULL || part->step_wanted || part->working == WORK_STEP || to == r->node_id || member < 0 ||
-        !(rpart_in_sync(part, to) || leave_is_under_way(r)) || !record_node_active(r, to, &epoch)) {
+        !((rpart_in_sync(part, to) && !successor_is_stopping(part, to)) || leave_is_under_way(r)) || !record_node_active(r, to, &epoch)) {
         diag_info("leadership handover refused", "partition=%u to=%u role=%s", partition, to, partition_role_name((enum partition_role)part->role));
         return;
     }
@@ -573,7 +589,7 @@ static void deliver(struct worker *w, struct mail *m)
 
     (void)w;
     if (a->r->started && !a->r->stopping && rpart_find(a->r, a->partition) != NULL)
-        begin(a->r, a->partition, a->to);
+        handover_begin(rpart_find(a->r, a->partition), a->to);
     mem_free(a);
 }
 
@@ -585,56 +601,4 @@ void replication_hand_over(struct replication *all, uint32_t partition, uint32_t
     *a = (struct asked){.r = r, .partition = partition, .to = to_node};
     a->mail.deliver = deliver;
     worker_post(r->w, &a->mail);
-}
-
-/* ---- to whoever can -------------------------------------------------------------------------------------------------------------------- */
-
-/* The fittest active in-sync member, the first of equals in order of preference; 0: none. */
-static uint32_t any_successor(struct rpart *part)
-{
-    const struct topology *v = topology_view(part->r->o.topology);
-    unsigned least = UINT32_MAX;
-    uint32_t best = 0;
-
-    for (unsigned i = 0; i < part->rec.count; i++) {
-        uint32_t id = part->rec.nodes[i];
-        uint64_t epoch;
-
-        if (id == part->r->node_id || id == part->inherited_from || !(part->rec.insync >> i & 1) || !record_node_active(part->r, id, &epoch) || topo_node_unfitness(topo_node_find(v, id)) >= least)
-            continue;
-        least = topo_node_unfitness(topo_node_find(v, id));
-        best = id;
-    }
-    return best;
-}
-
-/* Of the active followers that may join the in-sync set, the one that lacks least; 0: none. Left behind, it might be elected without what was answered. */
-static uint32_t nearest_follower(struct rpart *part)
-{
-    uint64_t least = UINT64_MAX, epoch;
-    uint32_t best = 0;
-
-    for (unsigned i = 0; i < part->follower_count; i++) {
-        struct follower *f = &part->followers[i];
-        uint64_t lag = f->subscribed ? ALOADX(&f->lag_records) : UINT64_MAX - 1;
-
-        if (lag >= least || !record_node_active(part->r, f->node_id, &epoch) || !record_node_may_join(part->r, f->node_id))
-            continue;
-        least = lag;
-        best = f->node_id;
-    }
-    return best;
-}
-
-void handover_to_any(struct rpart *part)
-{
-    uint32_t to;
-
-    if (part->role != PARTITION_LEADER)
-        return;
-    to = any_successor(part);
-    if (to == 0 && leave_is_under_way(part->r))
-        to = nearest_follower(part);
-    if (to != 0)
-        begin(part->r, part->index, to);
 }

@@ -80,6 +80,11 @@ int64_t majority_isr_offset(const struct rlog *l)
     return reached_within(l, (struct lag_bound){l->part->rec.insync | l->part->pending, 0}, IN_MEMORY);
 }
 
+int64_t majority_isr_fsynced(const struct rlog *l)
+{
+    return reached_within(l, (struct lag_bound){l->part->rec.insync, 0}, ON_DISK);
+}
+
 /* The ISR with the followers that are about to join it. */
 static uint32_t next_insync(struct rlog *l, uint64_t now)
 {

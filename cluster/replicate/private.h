@@ -145,6 +145,7 @@ struct rpart {
     uint64_t vouch_us;       /* which was asked for then */
     struct handover *handover; /* owned */
     uint32_t inherited_from; /* the former leader, if this node became the leader while it was stopping; or 0 */
+    uint32_t ready_successor; /* had all records when the last handover stalled; or 0 */
     bool passed_on;          /* shutdown_handover.c has begun a handover of it */
     int32_t carried_epoch;   /* following: the leader of that epoch carried its queues in memory here; -1: nobody did */
     int64_t carried_at;      /* ... and how far its main log was here then */
@@ -236,7 +237,6 @@ struct rlog {
     uint32_t min_insync;  /* of its topic (rule 23); 0: none of its own */
     struct list late_node; /* majority_commit.c: in r->late, while a majority has [.., late_end) but some ISR member lacks it */
     int64_t late_end;
-    int64_t fsync_below; /* shared_machine.c: up to here, only fsynced copies advance the high watermark */
     uint64_t late_since_us;
     int64_t cache_end;    /* leading a main log: no batch from here on was written in cache mode */
     bool was_cache;
@@ -335,6 +335,7 @@ struct rpeer {
     struct list node;
     uint32_t node_id;
     uint64_t machine; /* according to its last fetch request; 0: unknown */
+    bool is_stopping; /* likewise */
     unsigned leader_shards, follower_shards; /* its number of shards, according to its last response and request */
     struct fetcher *fetchers[BUS_SHARDS_MAX]; /* owned; by its shard; NULL: nothing is followed there */
     struct session *sessions[BUS_SHARDS_MAX]; /* owned; by its shard; NULL: it never fetched */
@@ -642,11 +643,17 @@ int64_t majority_isr_floor(struct rlog *l); /* every ISR member must have the re
 int64_t majority_fsynced_offset(struct rlog *l, uint64_t now); /* may be committed and synced; 0: nothing new */
 bool majority_bound_holds(struct rpart *part, struct lag_bound bound); /* in all logs; if not, the members are asked to fsync */
 int64_t majority_isr_offset(const struct rlog *l); /* how much of it the whole ISR has */
+int64_t majority_isr_fsynced(const struct rlog *l);
 void majority_watch_late_members(struct rlog *l, uint64_t now); /* after the high watermark was updated */
 void majority_soon(struct repl_shard *r, uint64_t now);
 
+/* choose_successor.c; leading */
+bool successor_is_stopping(const struct rpart *part, uint32_t node);
+uint32_t successor_instead_of(struct rpart *part, uint32_t node); /* if that one lags or stops, an equally fit one that has all records; or 0 */
+void handover_begin(struct rpart *part, uint32_t to); /* handover.c */
+
 /* shared_machine.c; leading */
-void shared_machine_update(struct rlog *l); /* before the high watermark is updated */
+void shared_machine_update(struct rlog *l); /* before the high watermark is updated, and after the synced offset */
 
 /* invariants.c */
 void rpart_check(const struct rpart *part);

@@ -13,7 +13,9 @@ static uint32_t lagging_mask(struct rpart *part, const struct replication_goal *
 
     if (record_topic(part->r, g->topic_id) == NULL)
         return 0; /* deleted */
-    if (l == NULL || l->log == NULL || l->pos == NULL || log_hw(l->log) < g->end)
+    if (l != NULL && l->log != NULL && log_quorum_is_limited(l->log))
+        (void)log_request_synced(l->log, g->end);
+    if (l == NULL || l->log == NULL || l->pos == NULL || log_quorum_offset(l->log) < g->end)
         return UINT32_MAX;
     for (unsigned i = 0; i < part->follower_count; i++)
         if (!l->pos[i].known || (durable ? l->pos[i].durable : l->pos[i].end) < g->end)

@@ -909,6 +909,7 @@ void session_handle_fetch(void *arg, const struct bus_peer *from, struct bus_req
     }
     peer = peer_get(r, from->node_id);
     peer->machine = q.machine;
+    peer->is_stopping = q.is_stopping;
     s = peer->sessions[q.follower.index];
     if (q.session == 0) {
         s = session_begin(r, peer, q.follower);

@@ -11,7 +11,7 @@ uint32_t replication_acked(struct replication *all, struct partition *p, int64_t
 
     if (part == NULL)
         return 0;
-    if (log_hw(partition_main_log(p)) < end)
+    if (log_quorum_offset(partition_main_log(p)) < end)
         return 0; /* rule 13 */
     mutex_lock(&part->wait_mutex);
     for (unsigned i = 0; i < part->follower_count; i++) {

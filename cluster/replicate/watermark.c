@@ -48,7 +48,6 @@ void watermark_hasten_vouch(struct rpart *part)
 static void advance(struct rlog *l, int64_t on_majority, uint64_t now)
 {
     struct rpart *part = l->part;
-    bool on_disk_only = rpart_is_single_copy(part) || log_hw(l->log) < l->fsync_below;
     int64_t end, hw;
 
     if (part->link_role == LINK_STANDBY)
@@ -76,13 +75,13 @@ static void advance(struct rlog *l, int64_t on_majority, uint64_t now)
         const struct rpos *pos = &l->pos[i];
         int64_t has = pos->known ? pos->end : 0;
 
-        if (on_disk_only)
+        if (rpart_is_single_copy(part))
             has = MIN_OF(has, pos->durable);
         if (!watermark_counts(part, &part->followers[i], pos, now))
             continue;
         hw = MIN_OF(hw, has);
     }
-    if (on_disk_only || count_bits(part->rec.insync) == 1) {
+    if (rpart_is_single_copy(part) || count_bits(part->rec.insync) == 1) {
         hw = MIN_OF(hw, log_durable(l->log));
         if (log_durable(l->log) < end)
             log_request_sync(l->log);
@@ -113,6 +112,8 @@ void watermark_update(struct rlog *l)
         log_set_synced(l->log, on_majority);
     majority_watch_late_members(l, now);
     synced_offset_update(l);
+    if (log_quorum_is_limited(l->log))
+        shared_machine_update(l);
     if (rpart_leads_standby(l->part))
         follower_replay_backlog(l);
 }

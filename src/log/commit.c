@@ -281,18 +281,17 @@ static void add_round(struct log_commit *c, const struct log *l, int64_t end)
 
 static void add(struct log_commit *c, struct log *l, int64_t end, bool synced)
 {
-    bool replicated = ALOAD(&l->replicated);
+    bool replicated = ALOAD(&l->replicated), needs_fsync = synced || log_quorum_is_limited(l);
 
     CHECK(!c->armed);
     if (l->memory)
         return;
     c->store = l->store;
-    synced = synced || (replicated && ALOAD(&l->quorum_needs_fsync));
     if (replicated)
         add_wait(c, l, end, synced);
-    if (replicated && synced)
+    if (replicated && needs_fsync)
         synced_want(l, end);
-    if (synced || (!replicated && store_fsync(l->store) != LOG_FSYNC_NEVER))
+    if (needs_fsync || (!replicated && store_fsync(l->store) != LOG_FSYNC_NEVER))
         add_round(c, l, end);
 }
 
@@ -343,7 +342,7 @@ bool log_committed(const struct log *l, int64_t end)
     if (commits_at_synced(l))
         return end <= log_synced(l);
     if (ALOAD(&l->replicated))
-        return end <= (ALOAD(&l->quorum_needs_fsync) ? log_synced(l) : ALOAD(&l->hw));
+        return end <= ALOAD(&l->hw) && end <= ALOAD(&l->quorum_limit);
     return l->memory || store_fsync(l->store) == LOG_FSYNC_NEVER || end <= ALOAD(&l->durable);
 }
 
@@ -362,7 +361,7 @@ static int join(struct log_wait *wt, uint64_t *ret_round)
     } else if (!ALOAD(&l->replicated)) { /* since it was added */
         if (store_fsync(l->store) != LOG_FSYNC_NEVER && wt->end > ALOAD(&l->durable))
             *ret_round = sync_round_for_log(l);
-    } else if (wt->end > ALOAD(wt->synced ? &l->synced : &l->hw)) {
+    } else if (wt->end > (wt->synced ? l->synced : MIN_OF(l->hw, l->quorum_limit))) {
         if (l->kind == LOG_MAIN && list_empty(waits) && l->watch != NULL)
             l->watch->changed(l->watch, l);
         for (at = waits->prev; at != waits && LIST_ENTRY(at, struct log_wait, node)->end > wt->end; at = at->prev)

@@ -335,8 +335,12 @@ bool log_request_synced(struct log *l, int64_t end);
 enum log_ack_level { LOG_ACK_DEFAULT, LOG_ACK_QUORUM, LOG_ACK_SYNCED };
 void log_set_ack_level(struct log *l, enum log_ack_level level);
 bool log_acks_synced(const struct log *l);
-/* While set, every commit of this replicated log waits for the synced offset. `log.fsync: never` clears it. Returns whether that changed. */
-bool log_set_quorum_needs_fsync(struct log *l, bool on);
+/* Everything below is at ack level quorum: the high watermark, unless the leader has limited it. Any thread. */
+int64_t log_quorum_offset(const struct log *l);
+/* While there is a limit, every commit requests an fsync. INT64_MAX removes it, as do the end of leadership and
+ * `log.fsync: never`. Returns whether it changed. */
+bool log_limit_quorum(struct log *l, int64_t limit);
+bool log_quorum_is_limited(const struct log *l);
 /* Whether log_commit_add of [.., end) would have nothing to wait for; any thread. */
 bool log_committed(const struct log *l, int64_t end);
 /* True: already satisfied, `done` will not be called. False: `done` is called later on the worker. */

@@ -198,7 +198,7 @@ struct log {
     struct list synced_waits;   /* like `waits`, for the synced offset */
     int64_t synced, synced_wanted; /* atomic; written under the wait mutex */
     uint8_t ack_level;          /* atomic: enum log_ack_level */
-    bool quorum_needs_fsync;    /* atomic */
+    int64_t quorum_limit;       /* atomic; written under the wait mutex. INT64_MAX: none */
 
     uint32_t opens; /* under table_mutex */
     int refs; /* atomic: table, everybody who opened it, dirty stack, janitor, commits that wait */

@@ -79,7 +79,7 @@ static void publish(struct log *l, int64_t hw)
         log_mark_dirty(l);
     else
         fence_publish(); /* then look who waits for it */
-    commits_hw(l, hw);
+    commits_hw(l, MIN_OF(hw, l->quorum_limit));
     call(l, l->hw_watch);
 }
 
@@ -94,6 +94,7 @@ void log_set_replicated(struct log *l, bool replicated, int64_t hw)
         publish(l, bounded(l, hw));
     } else if (l->replicated) {
         ASTORE(&l->replicated, false);
+        ASTORE(&l->quorum_limit, INT64_MAX);
         commits_convert(l);
         call(l, l->hw_watch);
     }
@@ -156,10 +157,31 @@ void log_set_ack_level(struct log *l, enum log_ack_level level)
         ASTOREX(&l->ack_level, (uint8_t)level);
 }
 
-bool log_set_quorum_needs_fsync(struct log *l, bool on)
+int64_t log_quorum_offset(const struct log *l)
 {
-    on = on && store_fsync(l->store) != LOG_FSYNC_NEVER;
-    return ALOADX(&l->quorum_needs_fsync) != on && __atomic_exchange_n(&l->quorum_needs_fsync, on, __ATOMIC_SEQ_CST) != on;
+    int64_t hw = log_hw(l); /* read first: a limit is set before the high watermark passes it */
+
+    return MIN_OF(hw, ALOAD(&l->quorum_limit));
+}
+
+bool log_quorum_is_limited(const struct log *l)
+{
+    return ALOAD(&l->quorum_limit) != INT64_MAX;
+}
+
+bool log_limit_quorum(struct log *l, int64_t limit)
+{
+    if (store_fsync(l->store) == LOG_FSYNC_NEVER)
+        limit = INT64_MAX;
+    if (limit == ALOAD(&l->quorum_limit))
+        return false;
+    mutex_lock(log_wait_mutex(l));
+    ASTORE(&l->quorum_limit, limit);
+    fence_publish();
+    commits_hw(l, MIN_OF(l->hw, limit));
+    call(l, l->hw_watch);
+    mutex_unlock(log_wait_mutex(l));
+    return true;
 }
 
 void log_store_set_acks_synced(struct log_store *s, bool on)
@@ -202,7 +224,7 @@ void log_fail_commits(struct log *l, int err)
     int64_t hw;
 
     mutex_lock(log_wait_mutex(l));
-    hw = l->replicated ? l->hw : 0;
+    hw = l->replicated ? MIN_OF(l->hw, l->quorum_limit) : 0;
     /* One handover tells a main log twice. Losses at the same high watermark judge a commit alike, so they are one. */
     if (hw != l->lost_hw)
         l->lost_before = l->lost;
@@ -210,6 +232,7 @@ void log_fail_commits(struct log *l, int err)
     l->lost_hw = hw;
     l->lost_synced = MIN_OF(l->synced, hw);
     commits_end(l, err);
+    ASTORE(&l->quorum_limit, INT64_MAX);
     mutex_unlock(log_wait_mutex(l));
 }
 

@@ -107,6 +107,7 @@ struct log *log_alloc(struct log_store *s, const char *dir)
     l->last_ts = l->seg_max_ts = -1;
     l->mark_off = l->mark_seg = l->tail_from = l->tail_next = -1;
     l->last_epoch = -1;
+    l->quorum_limit = INT64_MAX;
     list_init(&l->waits);
     list_init(&l->synced_waits);
     l->ready = true;

@@ -77,6 +77,16 @@ def redis_writer(node, *command):
     return lambda: c.call(*command)
 
 
+def waiting_writer(node, *command):
+    c = Resp(node.ports["resp"])
+
+    def write():
+        c.call(*command)
+        assert c.call("WAIT", 2, 0) == 2
+
+    return write
+
+
 def offset_committer(node, topic):
     k = Kafka(node.ports["kafka"])
 
@@ -168,6 +178,9 @@ def replicas_on_one_machine_fsync_at_ack_level_quorum():
         writes = default_writes(leader, followers[0])
         weaker = {"acks=1": producer(leader, "one", acks=1)}
         check_while_disks_hang(followers, writes | kafka_transaction(leader, "plain"), run_once(weaker))
+        admin(leader, "config", "set", "kv.ack", "leader")
+        waits = {"key": ("SET", "k", "v"), "topic": ("XADD", "entries", "*", "f", "v")}
+        check_while_disks_hang(followers, {name: waiting_writer(leader, *c) for name, c in waits.items()}, {})
 
 
 @test("slow", "faults", "default-acks")

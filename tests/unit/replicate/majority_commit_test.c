@@ -386,8 +386,53 @@ Test(majority, a_pending_commit_needs_an_fsync_when_the_other_machine_leaves)
     end = set(1, "new");
     sim_fence(&s, 3, false);
     cr_assert(SIM_WAIT(sim_insync(&s, 0) == 2));
-    assert_stays_uncommitted(main_log(1));
+    cr_assert(SIM_WAIT(log_hw(main_log(1)) >= end));
+    cr_assert_not(log_committed(main_log(1), end));
     pthread_mutex_unlock(&disk);
     cr_assert(SIM_WAIT(log_committed(main_log(1), end)));
+    sim_end(&s);
+}
+
+Test(majority, a_commit_on_one_machine_outlives_its_only_follower)
+{
+    int64_t end;
+
+    sim_init(&s, 2, 1);
+    s.sync_ms = 3600000;
+    s.lag_max_ms = 60000;
+    s.machine[1] = s.machine[2] = 7;
+    sim_begin(&s, 2);
+    commit(1, "old");
+    log_store_set_acks_synced(s.node[1].store, true);
+    sim_isolate(&s, 2, true);
+    end = set(1, "new");
+    sim_fence(&s, 2, false);
+    cr_assert(SIM_WAIT(log_committed(main_log(1), end)));
+    cr_assert_geq(log_durable(main_log(1)), end);
+    sim_end(&s);
+}
+
+Test(majority, a_stopping_leader_turns_to_the_follower_that_is_ready)
+{
+    begin();
+    commit_without_2();
+    replication_leave(s.node[1].r, 5000);
+    cr_assert_eq(sim_leader(&s, 0), 3);
+    cr_assert_eq(sim_insync(&s, 0), 3);
+    assert_value(3, "new");
+    sim_end(&s);
+}
+
+Test(majority, a_stopping_node_is_given_no_leadership)
+{
+    begin();
+    replication_leave(s.node[2].r, 5000);
+    commit(1, "new");
+    cr_assert(SIM_WAIT(log_end(main_log(2)) == log_end(main_log(1))));
+    replication_hand_over(s.node[1].r, 0, 2);
+    wait_briefly();
+    cr_assert_eq(sim_leader(&s, 0), 1);
+    replication_leave(s.node[1].r, 5000);
+    cr_assert_eq(sim_leader(&s, 0), 3);
     sim_end(&s);
 }
