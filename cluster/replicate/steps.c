@@ -318,6 +318,8 @@ void step_run(struct rpart *part)
 
     part->was_none = part->role == PARTITION_NONE;
     partition_set_former_lease_end(p, former_lease_end(part));
+    if (part->target.mine && !(part->target.insync >> record_member(&part->target, part->r->node_id) & 1))
+        partition_set_epoch_outside_isr(p, part->target.epoch);
     if (want == PARTITION_LEADER && part->target.link_role != LINK_SOURCE)
         want = PARTITION_FOLLOWER; /* to the engines */
     if (want == PARTITION_LEADER) {

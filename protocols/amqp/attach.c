@@ -194,10 +194,18 @@ static bool may_skip_fsync(const struct amqp_remote *q)
     return q->acks_synced && !q->deduplicates && list_empty(&q->waits) && is_own_node_in(q, topo_insync);
 }
 
+/* The replica may have rejoined the ISR before this worker notices the new epoch. */
+static bool missed_an_election(const struct amqp_remote *q)
+{
+    const struct partition *p = partitions_get(q->aw->front->o.partitions, q->partition);
+
+    return is_own_node_in(q, topo_replicas) && (!is_own_node_in(q, topo_insync) || partition_epoch_outside_isr(p) > q->at_epoch);
+}
+
 /* A leader that was elected after this replica fell out of the ISR may lack them. */
 static void check_unsynced_acks(struct amqp_remote *q, int32_t epoch)
 {
-    if (!q->has_unsynced_acks || epoch == q->at_epoch || is_own_node_in(q, topo_insync) || !is_own_node_in(q, topo_replicas))
+    if (!q->has_unsynced_acks || epoch == q->at_epoch || !missed_an_election(q))
         return;
     LIST_FOREACH (n, &q->attachments) {
         struct amqp_attachment *a = LIST_ENTRY(n, struct amqp_attachment, node);

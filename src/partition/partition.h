@@ -201,6 +201,9 @@ int32_t partition_first_led_epoch(const struct partition *p);
 /* The last epoch at which this node led although no set allowed it (rule 19), so that committed writes may be lost; 0: none. Any thread. */
 int32_t partition_lossy_epoch(const struct partition *p);
 void partition_set_lossy_epoch(struct partition *p, int32_t epoch);
+/* The last epoch that this replica entered from outside the ISR; 0: none. It is set before the replica can rejoin. Any thread. */
+int32_t partition_epoch_outside_isr(const struct partition *p);
+void partition_set_epoch_outside_isr(struct partition *p, int32_t epoch);
 /* Steps the role, under the partition's lock (background). Leaving LEADER fails commits that wait in its logs with ERR_NOT_LEADER, frees blocked clients through kv's callbacks, closes its queues and streams (their logs stay open
  * for the follower), and wakes everything that is parked. */
 void partition_set_role(struct partition *p, enum partition_role role, int32_t epoch);

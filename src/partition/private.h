@@ -132,6 +132,7 @@ struct partition {
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
     int32_t first_led_epoch; /* under the lock; see partition_first_led_epoch */
     uint64_t former_lease_end_us; /* atomic */
+    int32_t epoch_outside_isr;    /* atomic */
     bool replica_was_read, out_of_sync, has_blocked_readers; /* atomic: replica_reads.h */
     bool applying, applying_reset;      /* under the lock: replica_reads.h */
     int64_t loaded_at;                  /* the same: the applied offset that ends loading */

@@ -58,6 +58,16 @@ void partition_set_lossy_epoch(struct partition *p, int32_t epoch)
     ASTORE(&p->lossy_epoch, epoch);
 }
 
+int32_t partition_epoch_outside_isr(const struct partition *p)
+{
+    return ALOAD(&p->epoch_outside_isr);
+}
+
+void partition_set_epoch_outside_isr(struct partition *p, int32_t epoch)
+{
+    ASTORE(&p->epoch_outside_isr, epoch);
+}
+
 int32_t partition_first_led_epoch(const struct partition *p)
 {
     return p->first_led_epoch;

@@ -313,7 +313,7 @@ def a_gateway_that_missed_an_election_does_not_confirm_unsynced_acks():
         c.consume("q")
         tag, successor, isr = c.delivery()[0], node_id(other), partitions(leader)[0]["insync"]
         time.sleep(0.2)  # lets the sync thread finish its round
-        with thread_held(gateway.process.pid, "sync"):  # so that it cannot rejoin the ISR
+        with thread_held(gateway.process.pid, "sync"):
             for _ in range(2):
                 c.ack(tag)
                 tag = c.delivery()[0]
