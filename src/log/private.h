@@ -141,6 +141,7 @@ struct log {
     bool epochs_told; /* recovery's: the ledger has the epochs of all below its mark */
     bool replicated; /* atomic */
     bool deleted; /* atomic */
+    uint8_t ack_level; /* atomic: enum log_ack_level */
     int32_t epoch; /* atomic */
     uint32_t seq;  /* atomic */
     uint32_t cuts; /* atomic: odd while files lose what the list still has (log_was_cut_since) */
@@ -173,8 +174,9 @@ struct log {
     bool suspect; /* atomic: one of them, sealed, differs from its checksum */
     uint32_t rewrites; /* atomic: how often the cleaner replaced some; what was known of their bytes before is wrong */
 
-    /* compaction */
+    /* compaction and retention */
     uint32_t purges, purges_from_s; /* atomics: topic_compaction.h */
+    uint32_t hold_until_s;          /* atomic: retention_hold.h */
     struct cleaning *cleaning;      /* owned; the cleaner's. NULL: it never looked */
 
     /* the ledger's view: the sync thread's, and recovery's before it is ready */
@@ -197,12 +199,10 @@ struct log {
     int64_t lost_synced;        /* ... and what was synced */
     struct list synced_waits;   /* like `waits`, for the synced offset */
     int64_t synced, synced_wanted; /* atomic; written under the wait mutex */
-    uint8_t ack_level;          /* atomic: enum log_ack_level */
     int64_t quorum_limit;       /* atomic; written under the wait mutex. INT64_MAX: none */
 
     uint32_t opens; /* under table_mutex */
     int refs; /* atomic: table, everybody who opened it, dirty stack, janitor, commits that wait */
-    uint32_t hold_until_s; /* atomic: retention_hold.h */
     struct log *dirty_next;
     uint64_t start_round; /* atomic: the sync round that records the last log_advance_start; UINT64_MAX during one */
     int64_t hold_from;      /* atomic: retention_hold.h */
