@@ -9,8 +9,8 @@
 #include "partition/cache_mode.h"
 
 enum {
-    LATE_US = 5000,            /* how long a commit waits for the slowest member before it needs an fsync */
-    LATE_UNAWAITED_US = 30000, /* longer than a pipelined follower takes to report */
+    LATE_MS = 5,             /* the default of replication_options.late_ms */
+    UNAWAITED_EXTRA_MS = 25, /* longer than a pipelined follower takes to report */
 };
 
 static unsigned count_bits(uint32_t bits)
@@ -203,10 +203,11 @@ void majority_watch_late_members(struct rlog *l, uint64_t now)
 
 static bool is_overdue(const struct rlog *l, uint64_t now)
 {
-    uint64_t waited_us = now - l->late_since_us;
+    uint64_t waited_ms = (now - l->late_since_us) / 1000;
+    uint64_t late_ms = l->part->r->o.late_ms ? l->part->r->o.late_ms : LATE_MS;
 
-    return waited_us >= LATE_UNAWAITED_US ||
-           (waited_us >= LATE_US && (ALOAD(&l->part->waiter_count) != 0 || log_has_commit_waiters(l->log)));
+    return waited_ms >= late_ms + UNAWAITED_EXTRA_MS ||
+           (waited_ms >= late_ms && (ALOAD(&l->part->waiter_count) != 0 || log_has_commit_waiters(l->log)));
 }
 
 void majority_soon(struct repl_shard *r, uint64_t now)

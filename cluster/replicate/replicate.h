@@ -30,6 +30,7 @@ struct replication_options {
     struct tls *link_tls; /* borrowed; NULL: this node cannot fetch from another cluster */
     uint32_t replica_lag_max_ms;
     uint32_t lease_ms; /* cluster.lease; 0: 1000 */
+    uint32_t late_ms; /* how long a commit waits for the slowest ISR member before it needs an fsync; 0: 5 */
     uint32_t min_insync; /* cluster.min_insync */
     uint64_t machine; /* equal on nodes that lose power together; 0: unknown */
     uint64_t queue_segment_bytes; /* of queues' logs here; 0: QUEUE_SEGMENT_BYTES */

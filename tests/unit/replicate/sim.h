@@ -29,6 +29,7 @@ struct sim {
     uint32_t nodes, partitions;
     uint32_t level; /* of the cluster; below MAJORITY_COMMIT_LEVEL, every commit waits for the whole ISR */
     uint32_t lag_max_ms;
+    uint32_t late_ms;
     enum log_fsync fsync;
     uint32_t sync_ms;
     uint64_t machine[SIM_NODES + 1]; /* by id; 0: unknown */

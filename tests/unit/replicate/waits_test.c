@@ -1,5 +1,5 @@
 /* Waits for commits, fsyncs and replicas, including those of a link. No node fsyncs unless it is asked to,
- * and no follower leaves the ISR for lagging. Node 1 leads first.
+ * and no follower is late or leaves the ISR for lagging. Node 1 leads first.
  *
  * To show that something does not happen, a test waits until the leader knows everything else, has it decide
  * again (`decide`), and checks the result. */
@@ -22,7 +22,7 @@ static _Atomic bool round_hangs;
 static void init(void)
 {
     sim_init(&s, 3, 1);
-    s.sync_ms = s.lag_max_ms = HOUR_MS;
+    s.sync_ms = s.lag_max_ms = s.late_ms = HOUR_MS;
 }
 
 static void begin(void)
