@@ -19,7 +19,7 @@ bool successor_is_stopping(const struct rpart *part, uint32_t node)
     return f != NULL && f->peer->is_stopping;
 }
 
-/* Lower is better. A node that stops is worse than any other. */
+/* Lower is better. A stopping node is worse than any other that responds. */
 static unsigned rank(struct rpart *part, const struct follower *f)
 {
     const struct topo_node *node = topo_node_find(topology_view(part->r->o.topology), f->node_id);
@@ -28,7 +28,8 @@ static unsigned rank(struct rpart *part, const struct follower *f)
     if (f->node_id == part->inherited_from || !rpart_in_sync(part, f->node_id) ||
         !record_node_active(part->r, f->node_id, &epoch))
         return NO_CANDIDATE;
-    return topo_node_unfitness(node) + (f->peer->is_stopping ? 4 : 0);
+    return topo_node_unfitness(node) + (f->peer->is_stopping ? 4 : 0) +
+           (!f->subscribed || f->node_id == part->stalled_successor ? 8 : 0);
 }
 
 static bool has_everything(struct rpart *part, const struct follower *f)
@@ -84,7 +85,8 @@ static uint32_t nearest_follower(struct rpart *part)
         struct follower *f = &part->followers[i];
         uint64_t lag = f->subscribed ? ALOADX(&f->lag_records) : UINT64_MAX - 1;
 
-        if (lag >= least || !record_node_active(part->r, f->node_id, &epoch) || !record_node_may_join(part->r, f->node_id))
+        if (lag >= least || !record_node_active(part->r, f->node_id, &epoch) ||
+            !record_node_may_join(part->r, f->node_id))
             continue;
         least = lag;
         best = f->node_id;

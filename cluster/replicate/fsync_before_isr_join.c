@@ -22,7 +22,7 @@ void synced_follow_topology(struct repl_shard *r)
     const struct topology *v = topology_view(r->o.topology);
 
     r->replication_factor = topo_effective_factor(v, v->replication_factor);
-    r->level = v->level;
+    ASTOREX(&r->level, v->level); /* steps read it */
 }
 
 unsigned rpart_factor(const struct rpart *part)

@@ -335,12 +335,19 @@ static bool successor_has_synced(struct rpart *part, uint64_t now)
     return now - h->since_us > DRAIN_SYNCED_US / 2;
 }
 
-/* A node that stops may choose any successor, and its clients are waiting. */
+static void give_up_draining(struct rpart *part)
+{
+    part->stalled_successor = part->handover->to;
+    resume_held_up(part, "in-sync replicas did not catch up in time");
+}
+
+/* A stopping node may choose any successor, and its clients are waiting. A change discards the copied queues. */
 static bool finds_better_successor(struct rpart *part, uint64_t now)
 {
     const struct handover *h = part->handover;
+    bool is_late = now - h->since_us >= LATE_MEMBER_US && h->copied_total < CARRY_BYTES;
 
-    if (!leave_is_under_way(part->r) || (now - h->since_us < LATE_MEMBER_US && !successor_is_stopping(part, h->to)))
+    if (!leave_is_under_way(part->r) || !(is_late || successor_is_stopping(part, h->to)))
         return false;
     part->ready_successor = successor_instead_of(part, h->to);
     return part->ready_successor != 0;
@@ -367,7 +374,7 @@ void handover_progress(struct rpart *part)
         else if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now) && !awaits_late_member(part, now))
             send(part);
         else if (now - h->since_us > (rpart_is_single_copy(part) || h->awaited_fsync ? DRAIN_SYNCED_US : DRAIN_US))
-            resume_held_up(part, "in-sync replicas did not catch up in time");
+            give_up_draining(part);
         else
             replication_arm_soon(part->r);
         break;

@@ -360,6 +360,7 @@ struct log *rlog_release(struct rlog *l)
     if (log != NULL) {
         log_set_watch(log, NULL);
         log_fail_commits(log, ERR_NOT_LEADER);
+        (void)log_limit_quorum(log, INT64_MAX);
         log_unclaim(log);
     }
     l->log = NULL;

@@ -146,6 +146,7 @@ struct rpart {
     struct handover *handover; /* owned */
     uint32_t inherited_from; /* the former leader, if this node became the leader while it was stopping; or 0 */
     uint32_t ready_successor; /* had all records when the last handover stalled; or 0 */
+    uint32_t stalled_successor; /* the last handover to it timed out; or 0 */
     bool passed_on;          /* shutdown_handover.c has begun a handover of it */
     int32_t carried_epoch;   /* following: the leader of that epoch carried its queues in memory here; -1: nobody did */
     int64_t carried_at;      /* ... and how far its main log was here then */
@@ -176,6 +177,7 @@ struct rpart {
     struct mutex wait_mutex; /* also held to replace `followers`, and by other threads that read them */
     struct list waiters;    /* of struct replication_waiter, under wait_mutex */
     uint32_t waiter_count;  /* atomic */
+    bool left_unsynced;     /* atomic: its last leadership ended with records in the memory of one machine only */
     int64_t left_on_isr;    /* atomic: how much of the main log the whole ISR had at this node's last handover */
     uint32_t insync_seen;   /* atomic copy of rec.insync for replication_acked */
 };
@@ -653,6 +655,8 @@ uint32_t successor_instead_of(struct rpart *part, uint32_t node); /* if that one
 void handover_begin(struct rpart *part, uint32_t to); /* handover.c */
 
 /* shared_machine.c; leading */
+void shared_machine_begin(struct rpart *part); /* in the step that makes this node the leader */
+void shared_machine_end(struct rpart *part);   /* in the step that ends this, after the commits have failed */
 void shared_machine_update(struct rlog *l); /* before the high watermark is updated, and after the synced offset */
 
 /* invariants.c */

@@ -2,29 +2,63 @@
  * machine, ack level quorum covers only what the ISR or a majority has fsynced. The high watermark advances
  * as usual, so writes that nobody waits for cause no fsync.
  *
- * A follower names its machine in every fetch request, so the leader knows it before that follower's copy counts. */
+ * A follower names its machine in every fetch request. Until the first one, it counts as being on this machine. */
+#include "base/features.h"
 #include "cluster/replicate/private.h"
 #include "partition/cache_mode.h"
+
+static bool may_be_limited(const struct rlog *l)
+{
+    const struct rpart *part = l->part;
+
+    return part->r->o.machine != 0 && ALOADX(&part->r->level) >= MAJORITY_COMMIT_LEVEL &&
+           !(l->key.kind == LOG_MAIN && partition_in_cache_mode(part->p));
+}
 
 static bool isr_is_on_this_machine(const struct rpart *part)
 {
     for (unsigned i = 0; i < part->follower_count; i++) {
         const struct follower *f = &part->followers[i];
 
-        if ((part->rec.insync >> f->member & 1) && f->peer->machine != part->r->o.machine)
+        if ((part->rec.insync >> f->member & 1) && f->peer->machine != 0 &&
+            f->peer->machine != part->r->o.machine)
             return false;
     }
-    return part->r->o.machine != 0;
+    return true;
 }
 
 static int64_t limit_of(const struct rlog *l)
 {
     const struct rpart *part = l->part;
 
-    if (!isr_is_on_this_machine(part) || part->link_role != LINK_SOURCE ||
-        (l->key.kind == LOG_MAIN && partition_in_cache_mode(part->p)))
+    if (!may_be_limited(l) || part->link_role != LINK_SOURCE || !isr_is_on_this_machine(part))
         return INT64_MAX;
     return MAX_OF(log_synced(l->log), majority_isr_fsynced(l));
+}
+
+/* Otherwise the inherited high watermark would count until the first update. */
+void shared_machine_begin(struct rpart *part)
+{
+    ASTORE(&part->left_unsynced, false);
+    LIST_FOREACH (node, &part->logs) {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        if (l->log != NULL && log_replicated(l->log) && may_be_limited(l))
+            (void)log_limit_quorum(l->log, log_synced(l->log));
+    }
+}
+
+void shared_machine_end(struct rpart *part)
+{
+    LIST_FOREACH (node, &part->logs) {
+        struct log *log = LIST_ENTRY(node, struct rlog, node)->log;
+
+        if (log == NULL || !log_quorum_is_limited(log))
+            continue;
+        if (log_quorum_offset(log) < log_end(log))
+            ASTORE(&part->left_unsynced, true);
+        (void)log_limit_quorum(log, INT64_MAX);
+    }
 }
 
 void shared_machine_update(struct rlog *l)

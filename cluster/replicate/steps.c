@@ -293,6 +293,8 @@ static int open_leader(struct rpart *part)
     else
         stream_table_raise_epoch(part->r->o.streams, part->index, part->target.epoch);
     each_log(part, set_epoch);
+    if (!led)
+        shared_machine_begin(part);
     ASTORE(&part->replicated, part->target.count > 1);
     if (me >= 0 && (part->target.last_known >> me & 1))
         partition_set_lossy_epoch(p, part->target.epoch);
@@ -336,6 +338,7 @@ void step_run(struct rpart *part)
         /* Nothing is appended any more, and then: who waits for what was may be undone. */
         stream_table_close_partition(part->r->o.streams, part->index);
         fail_commits(part);
+        shared_machine_end(part);
     }
     each_log(part, recover);
     if (part->target.link_role == LINK_RESETTING)
@@ -393,6 +396,7 @@ static void begin_leading(struct rpart *part)
     CHECK(part->followers == NULL && part->handover == NULL && part->proposal == NULL && part->pending == 0);
     followers_set(part);
     part->took_part = true;
+    part->stalled_successor = 0;
     part->hold_until_us = partition_former_lease_end(part->p);
     insync_note_record(part);
     diag_info("leads", "partition=%u epoch=%d end=%lld hw=%lld replicas=%u", part->index, part->epoch,

@@ -171,7 +171,8 @@ bool synced_offset_drain(struct rpart *part)
     LIST_FOREACH (node, &part->logs) {
         struct log *log = LIST_ENTRY(node, struct rlog, node)->log;
 
-        if (log != NULL && log_failed(log) == 0 && (log_acks_synced(log) || log_synced_wanted(log) > 0))
+        if (log != NULL && log_failed(log) == 0 &&
+            (log_acks_synced(log) || log_synced_wanted(log) > 0 || log_quorum_is_limited(log)))
             drained &= log_request_synced(log, log_end(log));
     }
     return drained;

@@ -32,6 +32,13 @@ int64_t replication_left_on_isr(struct replication *all, const struct partition 
     return part == NULL ? 0 : ALOAD(&part->left_on_isr);
 }
 
+bool replication_left_unsynced(struct replication *all, const struct partition *p)
+{
+    const struct rpart *part = rpart_at(all, partition_index(p));
+
+    return part != NULL && ALOAD(&part->left_unsynced);
+}
+
 static void deliver(struct worker *w, struct mail *m)
 {
     struct replication_waiter *waiter = CONTAINER_OF(m, struct replication_waiter, mail);

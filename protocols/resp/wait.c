@@ -190,7 +190,8 @@ static uint32_t count_copies(const struct replica_wait *w, const struct watched_
     if (partition_role(wp->p) != PARTITION_FOLLOWER)
         return replication_acked(w->replication, wp->p, wp->wrote.end, w->aof);
     record = topo_partition_at(topology_view(w->topology), wp->wrote.partition);
-    if (w->aof || record == NULL || log_hw(partition_main_log(wp->p)) < wp->wrote.end)
+    if (w->aof || record == NULL || log_quorum_offset(partition_main_log(wp->p)) < wp->wrote.end ||
+        replication_left_unsynced(w->replication, wp->p))
         return 0;
     return (uint32_t)MAX_OF((int)topo_insync(record).count - 1 - (int)unknown_copies(w, wp), 0);
 }
@@ -265,7 +266,8 @@ static bool is_in_vain(const struct replica_wait *w)
     for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++) {
         if (may_be_lost(&wp->wrote, wp->p) && !is_enough(w, copies_of_keys(w, wp)))
             return true;
-        if (partition_role(wp->p) == PARTITION_FOLLOWER && unknown_copies(w, wp) != 0 &&
+        if (partition_role(wp->p) == PARTITION_FOLLOWER &&
+            (unknown_copies(w, wp) != 0 || replication_left_unsynced(w->replication, wp->p)) &&
             log_hw(partition_main_log(wp->p)) >= wp->wrote.end && !is_enough(w, copies_of_keys(w, wp)))
             return true;
         if (w->aof && has_left(wp->p) &&

@@ -337,8 +337,8 @@ void log_set_ack_level(struct log *l, enum log_ack_level level);
 bool log_acks_synced(const struct log *l);
 /* Everything below is at ack level quorum: the high watermark, unless the leader has limited it. Any thread. */
 int64_t log_quorum_offset(const struct log *l);
-/* While there is a limit, every commit requests an fsync. INT64_MAX removes it, as do the end of leadership and
- * `log.fsync: never`. Returns whether it changed. */
+/* While there is a limit, every commit requests an fsync. INT64_MAX removes it, as does `log.fsync: never`.
+ * Returns whether it changed. */
 bool log_limit_quorum(struct log *l, int64_t limit);
 bool log_quorum_is_limited(const struct log *l);
 /* Whether log_commit_add of [.., end) would have nothing to wait for; any thread. */

@@ -232,7 +232,6 @@ void log_fail_commits(struct log *l, int err)
     l->lost_hw = hw;
     l->lost_synced = MIN_OF(l->synced, hw);
     commits_end(l, err);
-    ASTORE(&l->quorum_limit, INT64_MAX);
     mutex_unlock(log_wait_mutex(l));
 }
 

@@ -242,8 +242,10 @@ Test(majority, a_member_that_never_followed_this_leader_is_awaited)
     struct topo_partition p;
     struct topo_partition_change c;
     struct buf b = {0};
+    struct log *empty;
 
     begin();
+    create_topic("t", 1, "3");
     sim_isolate(&s, 3, true);
     p = record();
     topo_change_of(&c, &p);
@@ -254,7 +256,12 @@ Test(majority, a_member_that_never_followed_this_leader_is_awaited)
     cr_assert(SIM_WAIT(leads(2)));
     set(2, "new");
     assert_stays_uncommitted(main_log(2));
+    empty = open_topic(2, "t", 0); /* node 3 could have other records at the first offsets */
+    append(empty, 1, 10);
+    assert_stays_uncommitted(empty);
     sim_isolate(&s, 3, false);
+    cr_assert(SIM_WAIT(log_hw(empty) == log_end(empty)));
+    log_close(empty);
     cr_assert(SIM_WAIT(log_hw(main_log(2)) == log_end(main_log(2))));
     sim_end(&s);
 }
@@ -312,13 +319,15 @@ Test(majority, no_handover_goes_to_a_member_that_lacks_records_of_a_failed_log)
     l = commit_topic_without_2(1);
     log_fail(l, ERR_IO, "a test", 0);
     log_close(l);
+    l = open_topic(2, "t", 0);
+    log_fail(l, ERR_IO, "a test", 0); /* otherwise it would catch up */
     sim_isolate(&s, 2, false);
     cr_assert(
         SIM_WAIT(replication_acked(s.node[1].r, sim_partition(&s, 1, 0), log_end(main_log(1)), false) == 2));
     replication_hand_over(s.node[1].r, 0, 2);
     wait_briefly();
-    l = open_topic(2, "t", 0);
-    cr_assert(sim_leader(&s, 0) == 1 || log_end(l) == 5);
+    cr_assert_lt(log_end(l), 5);
+    cr_assert_eq(sim_leader(&s, 0), 1);
     log_close(l);
     sim_end(&s);
 }
@@ -434,5 +443,36 @@ Test(majority, a_stopping_node_is_given_no_leadership)
     cr_assert_eq(sim_leader(&s, 0), 1);
     replication_leave(s.node[1].r, 5000);
     cr_assert_eq(sim_leader(&s, 0), 3);
+    sim_end(&s);
+}
+
+Test(majority, a_stopping_follower_is_a_better_successor_than_a_silent_one)
+{
+    begin();
+    replication_leave(s.node[3].r, 5000);
+    commit_without_2();
+    replication_leave(s.node[1].r, 5000);
+    cr_assert_eq(sim_leader(&s, 0), 3);
+    sim_end(&s);
+}
+
+Test(majority, a_former_leader_remembers_records_that_no_disk_had)
+{
+    struct partition *p;
+    int64_t end;
+
+    begin_on_machines(7, 7, 7);
+    p = sim_partition(&s, 1, 0);
+    hold_fsyncs_of_followers();
+    end = set(1, "new");
+    cr_assert(SIM_WAIT(log_hw(main_log(1)) >= end));
+    replication_hand_over(s.node[1].r, 0, 2);
+    cr_assert(SIM_WAIT(replication_left_unsynced(s.node[1].r, p)));
+    cr_assert(SIM_WAIT(leads(2)));
+    cr_assert_not(log_committed(main_log(2), end));
+    pthread_mutex_unlock(&disk);
+    replication_hand_over(s.node[2].r, 0, 1);
+    cr_assert(SIM_WAIT(leads(1) && !log_quorum_is_limited(main_log(2))));
+    cr_assert_not(replication_left_unsynced(s.node[2].r, sim_partition(&s, 2, 0)));
     sim_end(&s);
 }

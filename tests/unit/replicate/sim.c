@@ -201,6 +201,7 @@ void sim_stop(struct sim *s, uint32_t id)
     n->up = false;
     pthread_mutex_unlock(&s->mutex);
     replication_stop(n->r);
+    partitions_stop(n->ps);
     workers_stop(n->ws);
     fake_topology_free(n->topology);
     replication_free(n->r);
