@@ -43,8 +43,20 @@ AC_ARG_ENABLE([debug],
   [AS_HELP_STRING([--enable-debug],[debug assertions (DCHECK, lock order) and -O1])],
   [],[enable_debug=no])
 
+dnl The packages and the image are built with Debian 12's GCC 12, which calls C23 gnu2x.
+AC_CACHE_CHECK([for the option that selects C23],[gm_cv_c23],
+  [gm_cv_c23=none
+   save_CFLAGS="$CFLAGS"
+   for gm_option in -std=gnu23 -std=gnu2x; do
+     CFLAGS="$save_CFLAGS $gm_option"
+     AC_COMPILE_IFELSE([AC_LANG_PROGRAM([],[])],[gm_cv_c23=$gm_option; break])
+   done
+   CFLAGS="$save_CFLAGS"])
+AS_IF([test "$gm_cv_c23" = none],
+      [AC_MSG_ERROR([$CC does not support C23: use GCC 16 or clang 22])])
+
 GM_CPPFLAGS=""
-GM_CFLAGS="-std=gnu17 -Wall -Wextra -Wshadow -Wstrict-prototypes -Wvla -fno-strict-aliasing -fno-omit-frame-pointer"
+GM_CFLAGS="$gm_cv_c23 -Wall -Wextra -Wshadow -Wstrict-prototypes -Wvla -fno-strict-aliasing -fno-omit-frame-pointer"
 GM_LDFLAGS=""
 AS_IF([test "x$enable_werror" != xno], [GM_CFLAGS="$GM_CFLAGS -Werror"])
 AS_IF([test "x$enable_debug" != xno],
@@ -61,7 +73,7 @@ AS_IF([test "x$enable_sanitize" != xno],
 AS_IF([test "x$enable_fuzz" != xno],
       [AS_CASE([`$CC --version 2>/dev/null`],
                [*clang*],[],
-               [AC_MSG_ERROR([--enable-fuzz needs CC=clang (Debian packages: clang libclang-rt-14-dev)])])
+               [AC_MSG_ERROR([--enable-fuzz needs CC=clang-22 (Debian packages: clang-22 libclang-rt-22-dev)])])
        GM_CFLAGS="$GM_CFLAGS -fsanitize=fuzzer-no-link"])
 AM_CONDITIONAL([FUZZ],[test "x$enable_fuzz" != xno])
 

@@ -41,7 +41,7 @@ include tests/released/module.mk
 include tests/fuzz/module.mk
 include tests/bench/module.mk
 EXTRA_DIST += %D%/access %D%/deploy
-EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/stages %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
+EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/stages %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig .python-version ruff.toml mypy.ini \
 	%D%/run $(srcdir)/%D%/docs/*.py $(srcdir)/%D%/harness/*.py %D%/lib/paths.pth %D%/lib/moto.txt $(srcdir)/%D%/lib/*.py
 
 # TESTS holds the compiled programs and the scripts that run them. tests/run finds the Python tests by itself.

@@ -14,8 +14,11 @@ uint32_t kv_db_current(const struct kv *kv, uint32_t original)
 
 void permutation_swap(struct db_permutation *p, uint32_t a, uint32_t b)
 {
-    uint32_t from_a = permutation_original(p, a), from_b = permutation_original(p, b);
+    uint32_t from_a, from_b;
 
+    CHECK(a < KV_DATABASES && b < KV_DATABASES);
+    from_a = permutation_original(p, a);
+    from_b = permutation_original(p, b);
     p->original[a] = p->current[from_b] = (uint8_t)(a ^ from_b);
     p->original[b] = p->current[from_a] = (uint8_t)(b ^ from_a);
 }

@@ -82,7 +82,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct log *l;
     char path[160];
     int64_t next, offset, ts, base;
-    int rc, seen = 0, walked = 0;
+    int rc, walked = 0;
 
     if (store == NULL)
         start();
@@ -102,7 +102,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     while ((rc = log_cursor_next(&c, &h, &batch)) == 1) {
         CHECK(h.base_offset == next && batch.len == h.length);
         next = h.base_offset + h.last_offset_delta + 1;
-        seen++;
     }
     CHECK(rc == 0 && next == log_end(l));
     log_cursor_fini(&c);
