@@ -59,6 +59,8 @@ def copy_of_harness(program):
             for file in (TOP / "tests" / folder).glob("*.p*"):
                 if not file.name.endswith("_test.py"):
                     shutil.copy(file, tests / folder)
+        for folder in "tests/fault", "tests/released", "compat-tests/lib":  # Python warns if paths.pth's are missing
+            Path(top, folder).mkdir(parents=True)
         for name in "run", "summary":
             shutil.copy(TOP / "tests" / name, tests)
         (tests / "a_test.py").write_text(HEAD + program)
