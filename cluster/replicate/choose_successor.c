@@ -19,19 +19,6 @@ bool successor_is_stopping(const struct rpart *part, uint32_t node)
     return f != NULL && f->peer->is_stopping;
 }
 
-/* Lower is better. A stopping node is worse than any other that responds. */
-static unsigned rank(struct rpart *part, const struct follower *f)
-{
-    const struct topo_node *node = topo_node_find(topology_view(part->r->o.topology), f->node_id);
-    uint64_t epoch;
-
-    if (f->node_id == part->inherited_from || !rpart_in_sync(part, f->node_id) ||
-        !record_node_active(part->r, f->node_id, &epoch))
-        return NO_CANDIDATE;
-    return topo_node_unfitness(node) + (f->peer->is_stopping ? 4 : 0) +
-           (!f->subscribed || f->node_id == part->stalled_successor ? 8 : 0);
-}
-
 static bool has_everything(struct rpart *part, const struct follower *f)
 {
     LIST_FOREACH (node, &part->logs) {
@@ -42,6 +29,31 @@ static bool has_everything(struct rpart *part, const struct follower *f)
             return false;
     }
     return true;
+}
+
+void successor_note_timeout(struct rpart *part, uint32_t node)
+{
+    const struct follower *f = follower_of(part, node);
+
+    if (leave_is_under_way(part->r) && f != NULL && !has_everything(part, f))
+        part->stalled_successor = node;
+}
+
+static bool is_silent(struct rpart *part, const struct follower *f)
+{
+    return !f->subscribed || (f->node_id == part->stalled_successor && !has_everything(part, f));
+}
+
+/* Lower is better. A stopping node is worse than any other that responds. */
+static unsigned rank(struct rpart *part, const struct follower *f)
+{
+    const struct topo_node *node = topo_node_find(topology_view(part->r->o.topology), f->node_id);
+    uint64_t epoch;
+
+    if (f->node_id == part->inherited_from || !rpart_in_sync(part, f->node_id) ||
+        !record_node_active(part->r, f->node_id, &epoch))
+        return NO_CANDIDATE;
+    return topo_node_unfitness(node) + (f->peer->is_stopping ? 4 : 0) + (is_silent(part, f) ? 8 : 0);
 }
 
 uint32_t successor_instead_of(struct rpart *part, uint32_t node)

@@ -337,7 +337,7 @@ static bool successor_has_synced(struct rpart *part, uint64_t now)
 
 static void give_up_draining(struct rpart *part)
 {
-    part->stalled_successor = part->handover->to;
+    successor_note_timeout(part, part->handover->to);
     resume_held_up(part, "in-sync replicas did not catch up in time");
 }
 

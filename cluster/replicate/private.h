@@ -146,7 +146,7 @@ struct rpart {
     struct handover *handover; /* owned */
     uint32_t inherited_from; /* the former leader, if this node became the leader while it was stopping; or 0 */
     uint32_t ready_successor; /* had all records when the last handover stalled; or 0 */
-    uint32_t stalled_successor; /* the last handover to it timed out; or 0 */
+    uint32_t stalled_successor; /* lacked records when a handover timed out during shutdown; or 0 */
     bool passed_on;          /* shutdown_handover.c has begun a handover of it */
     int32_t carried_epoch;   /* following: the leader of that epoch carried its queues in memory here; -1: nobody did */
     int64_t carried_at;      /* ... and how far its main log was here then */
@@ -177,7 +177,9 @@ struct rpart {
     struct mutex wait_mutex; /* also held to replace `followers`, and by other threads that read them */
     struct list waiters;    /* of struct replication_waiter, under wait_mutex */
     uint32_t waiter_count;  /* atomic */
-    bool left_unsynced;     /* atomic: its last leadership ended with records in the memory of one machine only */
+    /* Atomic. What was only in the memory of one machine when its last leadership ended (shared_machine.c): */
+    int64_t left_quorum;    /* the main log from here; INT64_MAX: nothing */
+    bool left_topic_tail;   /* the tail of some topic */
     int64_t left_on_isr;    /* atomic: how much of the main log the whole ISR had at this node's last handover */
     uint32_t insync_seen;   /* atomic copy of rec.insync for replication_acked */
 };
@@ -651,6 +653,7 @@ void majority_soon(struct repl_shard *r, uint64_t now);
 
 /* choose_successor.c; leading */
 bool successor_is_stopping(const struct rpart *part, uint32_t node);
+void successor_note_timeout(struct rpart *part, uint32_t node);
 uint32_t successor_instead_of(struct rpart *part, uint32_t node); /* if that one lags or stops, an equally fit one that has all records; or 0 */
 void handover_begin(struct rpart *part, uint32_t to); /* handover.c */
 

@@ -62,8 +62,9 @@ uint32_t replication_age_ms(const struct replication *r); /* since the last pass
 uint32_t replication_acked(struct replication *r, struct partition *p, int64_t end, bool durable);
 /* How much of the main log the whole ISR had when this node last handed the partition over. Any worker. */
 int64_t replication_left_on_isr(struct replication *r, const struct partition *p);
-/* Whether this node's last leadership ended while some records were only in the memory of one machine. */
-bool replication_left_unsynced(struct replication *r, const struct partition *p);
+/* Whether the main log up to `end`, or with `topics` any topic, was partly in the memory of only one machine when this
+ * node's last leadership ended. */
+bool replication_left_unsynced(struct replication *r, const struct partition *p, int64_t end, bool topics);
 struct replication_copies {
     bool local;         /* on this node's disk */
     uint32_t followers; /* in sync */

@@ -41,6 +41,7 @@ static struct rpart *rpart_new(struct replication *all, uint32_t index)
     part->p = partitions_get(all->o.partitions, index);
     part->seen = UINT32_MAX;
     part->pulled_epoch = part->carried_epoch = -1;
+    part->left_quorum = INT64_MAX;
     list_init(&part->logs);
     list_init(&part->waiters);
     mutex_init(&part->wait_mutex);

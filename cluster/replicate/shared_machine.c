@@ -39,7 +39,8 @@ static int64_t limit_of(const struct rlog *l)
 /* Otherwise the inherited high watermark would count until the first update. */
 void shared_machine_begin(struct rpart *part)
 {
-    ASTORE(&part->left_unsynced, false);
+    ASTORE(&part->left_quorum, INT64_MAX);
+    ASTORE(&part->left_topic_tail, false);
     LIST_FOREACH (node, &part->logs) {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
 
@@ -51,13 +52,17 @@ void shared_machine_begin(struct rpart *part)
 void shared_machine_end(struct rpart *part)
 {
     LIST_FOREACH (node, &part->logs) {
-        struct log *log = LIST_ENTRY(node, struct rlog, node)->log;
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+        int64_t covered;
 
-        if (log == NULL || !log_quorum_is_limited(log))
+        if (l->log == NULL || !log_quorum_is_limited(l->log))
             continue;
-        if (log_quorum_offset(log) < log_end(log))
-            ASTORE(&part->left_unsynced, true);
-        (void)log_limit_quorum(log, INT64_MAX);
+        covered = log_quorum_offset(l->log);
+        if (l->key.kind == LOG_MAIN)
+            ASTORE(&part->left_quorum, covered);
+        else if (l->key.kind == LOG_TOPIC && covered < log_end(l->log))
+            ASTORE(&part->left_topic_tail, true);
+        (void)log_limit_quorum(l->log, INT64_MAX);
     }
 }
 

@@ -230,6 +230,7 @@ static void fail_commits(struct rpart *part)
         if (l->log != NULL)
             log_fail_commits(l->log, ERR_NOT_LEADER);
     }
+    shared_machine_end(part);
 }
 
 /* Ends and epochs of a log that was not closed cleanly are known when it was scanned. */
@@ -293,7 +294,7 @@ static int open_leader(struct rpart *part)
     else
         stream_table_raise_epoch(part->r->o.streams, part->index, part->target.epoch);
     each_log(part, set_epoch);
-    if (!led)
+    if (!led || !ALOADX(&part->replicated))
         shared_machine_begin(part);
     ASTORE(&part->replicated, part->target.count > 1);
     if (me >= 0 && (part->target.last_known >> me & 1))
@@ -338,7 +339,6 @@ void step_run(struct rpart *part)
         /* Nothing is appended any more, and then: who waits for what was may be undone. */
         stream_table_close_partition(part->r->o.streams, part->index);
         fail_commits(part);
-        shared_machine_end(part);
     }
     each_log(part, recover);
     if (part->target.link_role == LINK_RESETTING)

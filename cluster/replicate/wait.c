@@ -32,11 +32,11 @@ int64_t replication_left_on_isr(struct replication *all, const struct partition 
     return part == NULL ? 0 : ALOAD(&part->left_on_isr);
 }
 
-bool replication_left_unsynced(struct replication *all, const struct partition *p)
+bool replication_left_unsynced(struct replication *all, const struct partition *p, int64_t end, bool topics)
 {
     const struct rpart *part = rpart_at(all, partition_index(p));
 
-    return part != NULL && ALOAD(&part->left_unsynced);
+    return part != NULL && (end > ALOAD(&part->left_quorum) || (topics && ALOAD(&part->left_topic_tail)));
 }
 
 static void deliver(struct worker *w, struct mail *m)

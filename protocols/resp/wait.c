@@ -183,6 +183,11 @@ static uint32_t unknown_copies(const struct replica_wait *w, const struct watche
     return record == NULL || wp->wrote.end <= replication_left_on_isr(w->replication, wp->p) ? 0 : record->lag_allowance;
 }
 
+static bool left_unsynced(const struct replica_wait *w, const struct watched_partition *wp)
+{
+    return replication_left_unsynced(w->replication, wp->p, wp->wrote.end, wp->waiter.goal_count != 0);
+}
+
 static uint32_t count_copies(const struct replica_wait *w, const struct watched_partition *wp)
 {
     const struct topo_partition *record;
@@ -191,7 +196,7 @@ static uint32_t count_copies(const struct replica_wait *w, const struct watched_
         return replication_acked(w->replication, wp->p, wp->wrote.end, w->aof);
     record = topo_partition_at(topology_view(w->topology), wp->wrote.partition);
     if (w->aof || record == NULL || log_quorum_offset(partition_main_log(wp->p)) < wp->wrote.end ||
-        replication_left_unsynced(w->replication, wp->p))
+        left_unsynced(w, wp))
         return 0;
     return (uint32_t)MAX_OF((int)topo_insync(record).count - 1 - (int)unknown_copies(w, wp), 0);
 }
@@ -267,7 +272,7 @@ static bool is_in_vain(const struct replica_wait *w)
         if (may_be_lost(&wp->wrote, wp->p) && !is_enough(w, copies_of_keys(w, wp)))
             return true;
         if (partition_role(wp->p) == PARTITION_FOLLOWER &&
-            (unknown_copies(w, wp) != 0 || replication_left_unsynced(w->replication, wp->p)) &&
+            (unknown_copies(w, wp) != 0 || left_unsynced(w, wp)) &&
             log_hw(partition_main_log(wp->p)) >= wp->wrote.end && !is_enough(w, copies_of_keys(w, wp)))
             return true;
         if (w->aof && has_left(wp->p) &&

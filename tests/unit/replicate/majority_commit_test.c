@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include "base/err.h"
+#include "cluster/replicate/private.h"
 #include "log/private.h"
 #include "partition/cache_mode.h"
 #include "topic_queue_fixture.h"
@@ -459,20 +460,41 @@ Test(majority, a_stopping_follower_is_a_better_successor_than_a_silent_one)
 Test(majority, a_former_leader_remembers_records_that_no_disk_had)
 {
     struct partition *p;
-    int64_t end;
+    int64_t synced, end;
 
     begin_on_machines(7, 7, 7);
     p = sim_partition(&s, 1, 0);
+    synced = log_end(main_log(1));
+    (void)log_request_synced(main_log(1), synced);
+    cr_assert(SIM_WAIT(log_committed(main_log(1), synced)));
     hold_fsyncs_of_followers();
     end = set(1, "new");
     cr_assert(SIM_WAIT(log_hw(main_log(1)) >= end));
     replication_hand_over(s.node[1].r, 0, 2);
-    cr_assert(SIM_WAIT(replication_left_unsynced(s.node[1].r, p)));
+    cr_assert(SIM_WAIT(replication_left_unsynced(s.node[1].r, p, end, false)));
+    cr_assert_not(replication_left_unsynced(s.node[1].r, p, synced, true));
     cr_assert(SIM_WAIT(leads(2)));
     cr_assert_not(log_committed(main_log(2), end));
     pthread_mutex_unlock(&disk);
     replication_hand_over(s.node[2].r, 0, 1);
     cr_assert(SIM_WAIT(leads(1) && !log_quorum_is_limited(main_log(2))));
-    cr_assert_not(replication_left_unsynced(s.node[2].r, sim_partition(&s, 2, 0)));
+    cr_assert_not(replication_left_unsynced(s.node[2].r, sim_partition(&s, 2, 0), end, true));
+    sim_end(&s);
+}
+
+/* In cache mode, any silent member keeps the handover from draining. */
+Test(majority, a_successor_is_not_blamed_for_another_member)
+{
+    struct rpart *part;
+
+    begin();
+    for (uint32_t node = 1; node <= 3; node++)
+        partitions_set_cache_mode(s.node[node].ps, true);
+    commit(1, "cached");
+    part = rpart_at(s.node[1].r, 0);
+    sim_isolate(&s, 3, true);
+    set(1, "new");
+    replication_leave(s.node[1].r, 500);
+    cr_assert_eq(ALOAD(&part->stalled_successor), 0);
     sim_end(&s);
 }
