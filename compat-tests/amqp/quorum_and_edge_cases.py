@@ -202,6 +202,7 @@ def a_connection_has_the_channels_it_agreed_on(t):
     c = connect(t, channel_max=2)
     c.channel()
     c.channel()
+    c._impl.params.channel_max = 3  # or pika refuses the channel before the server can
     exc = raises(exceptions.ConnectionClosedByBroker, None, c.channel, 3)
     same(exc.reply_text, "NOT_ALLOWED - number of channels opened (2) has reached the negotiated channel_max (2)")
 

@@ -6,7 +6,7 @@ import time
 
 import pika
 import redis
-from redis.cluster import ClusterNode, RedisCluster
+from redis.cluster import ClusterNode, LoadBalancingStrategy, RedisCluster
 
 from compat import command, contains, main, same, test, until
 from servers import DevCluster
@@ -63,7 +63,7 @@ def cluster_clients_find_their_way(_):
             pipe.incr("c%d" % i)
         same(pipe.execute(), [1] * 50)
         same(r.dbsize(target_nodes=RedisCluster.PRIMARIES), 150)
-        copies = cluster.redis(3, read_from_replicas=True)
+        copies = cluster.redis(3, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN)
         until("replicas have it", lambda: all(copies.get("k%d" % i) == str(i) for i in range(100)))
         same(r.mset({"{t}a": 1, "{t}b": 2}), True)
         out = command(["redis-cli", "--cluster", "check", "127.0.0.1:%d" % cluster.port(1, "resp")]).decode()

@@ -90,7 +90,8 @@ def a_topic_of_any_codec_is_read_as_a_queue(_):
             headers = ["-H", "who=ada", "-H", "content-type=text/plain", "-H", f"x-stream-filter-value={codec}"]
             n.kcat("-P", "-t", "log", "-p", "0", "-z", codec, "-K", ":", *headers, stdin=lines)
         aged = {"durable": True, "arguments": STREAM | {"x-max-age": "1h"}}
-        e = raises(exceptions.ChannelClosedByBroker, None, c.channel().queue_declare, "log", **aged)
+        with n.amqp() as other:  # pika raises the error again when another channel of its connection waits
+            e = raises(exceptions.ChannelClosedByBroker, None, other.channel().queue_declare, "log", **aged)
         contains(e.reply_text, "the topic exists, with settings of its own")
         ch = c.channel()
         same(ch.queue_declare("log", durable=True, arguments=STREAM).method.message_count, 250)

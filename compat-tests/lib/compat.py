@@ -12,6 +12,7 @@ import subprocess
 import sys
 import time
 import traceback
+import warnings
 
 TESTS = []
 LIMIT_S = 60
@@ -193,6 +194,8 @@ def main():
     suite = os.path.splitext(os.path.basename(sys.argv[0]))[0]
     family = os.path.basename(os.path.dirname(os.path.abspath(sys.argv[0])))
     signal.signal(signal.SIGALRM, _alarm)
+    # The tests need its transactions and synchronous errors, which pika.Connection lacks.
+    warnings.filterwarnings("ignore", "BlockingConnection is deprecated", DeprecationWarning)
     failed = 0
     for func in TESTS:
         name = "%s/%s/%s" % (family, suite, func.__name__)
