@@ -58,7 +58,8 @@ def installed(language):
     """A folder of the build directory with the language's clients; None when they cannot be had."""
     pins, install, _, _ = LANGUAGES[language]
     packages = Packages(str(EXAMPLES / language.lower()), os.path.join(BUILD, "examples", language.lower()))
-    return Path(packages.where) if packages.install("clients", "sh", ["sh", "-c", install], pins) else None
+    afresh = "rm -rf target venv && " + install  # or the libraries of earlier pins stay
+    return Path(packages.where) if packages.install("clients", "sh", ["sh", "-c", afresh], pins) else None
 
 
 def output_of(language, kind, where, node, **others):
@@ -75,6 +76,7 @@ def output_of(language, kind, where, node, **others):
     real = node.ports | others
     copy.write_text(re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(real[PROTOCOLS[port[0]]]), text))
     env = dict(os.environ, GOMSG_DATA_DIR=node.data, PATH=os.path.abspath(BUILD) + os.pathsep + os.environ["PATH"])
+    env["NODE_OPTIONS"] = "--disable-warning=TimeoutNegativeWarning"  # KafkaJS causes it, as the page says
     done = subprocess.run(
         "exec " + named(command, kind), shell=True, cwd=where, env=env, capture_output=True, text=True, timeout=600
     )

@@ -1,11 +1,10 @@
 // Sets a key that expires in a minute, and reads it.
-import redis.clients.jedis.JedisPooled;
+import redis.clients.jedis.RedisClient;
+import redis.clients.jedis.params.SetParams;
 
-public class Keys {
-    public static void main(String[] args) {
-        try (var client = new JedisPooled("redis://127.0.0.1:6379")) {
-            client.setex("greeting", 60, "hello from Java");
-            System.out.println(client.get("greeting"));
-        }
+void main() {
+    try (var client = RedisClient.create("redis://127.0.0.1:6379")) {
+        client.set("greeting", "hello from Java", SetParams.setParams().ex(60));
+        IO.println(client.get("greeting"));
     }
 }

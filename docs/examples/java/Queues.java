@@ -2,18 +2,16 @@
 import com.rabbitmq.client.ConnectionFactory;
 import com.rabbitmq.client.MessageProperties;
 
-public class Queues {
-    public static void main(String[] args) throws Exception {
-        var factory = new ConnectionFactory();
-        factory.setUri("amqp://guest:guest@127.0.0.1:5672");
-        try (var connection = factory.newConnection(); var channel = connection.createChannel()) {
-            channel.queueDeclare("work", true, false, false, null);
-            channel.confirmSelect();
-            channel.basicPublish("", "work", MessageProperties.PERSISTENT_BASIC, "job from Java".getBytes());
-            channel.waitForConfirmsOrDie(); // the job is safe
-            var job = channel.basicGet("work", false);
-            System.out.println(new String(job.getBody()));
-            channel.basicAck(job.getEnvelope().getDeliveryTag(), false);
-        }
+void main() throws Exception {
+    var factory = new ConnectionFactory();
+    factory.setUri("amqp://guest:guest@127.0.0.1:5672");
+    try (var connection = factory.newConnection(); var channel = connection.createChannel()) {
+        channel.queueDeclare("work", true, false, false, null);
+        channel.confirmSelect();
+        channel.basicPublish("", "work", MessageProperties.PERSISTENT_BASIC, "job from Java".getBytes());
+        channel.waitForConfirmsOrDie(); // the job is safe
+        var job = channel.basicGet("work", false);
+        IO.println(new String(job.getBody()));
+        channel.basicAck(job.getEnvelope().getDeliveryTag(), false);
     }
 }

@@ -1,9 +1,11 @@
 """Sets a key and publishes a message, both or neither; then takes the message from its queue."""
 
+from queue import Queue
+
 import pika
 import redis
 
-with pika.BlockingConnection(pika.URLParameters("amqp://guest:guest@127.0.0.1:5672")) as connection:
+with pika.Connection(pika.URLParameters("amqp://guest:guest@127.0.0.1:5672")) as connection:
     channel = connection.channel()
     channel.queue_declare("mail", durable=True)
 
@@ -12,6 +14,8 @@ with pika.BlockingConnection(pika.URLParameters("amqp://guest:guest@127.0.0.1:56
         transaction.execute_command("GOMSG", "PUBLISH", "", "mail", "order 1 is paid")
         transaction.execute()
 
-    delivery, _, body = next(channel.consume("mail"))
+    mail = Queue()
+    channel.basic_consume("mail", lambda _channel, delivery, _properties, body: mail.put((delivery, body)))
+    delivery, body = mail.get()
     print(body.decode())
     channel.basic_ack(delivery.delivery_tag)
