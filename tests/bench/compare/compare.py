@@ -2,7 +2,7 @@
 """Compares GoMsg with Valkey, Redis, Kafka and RabbitMQ, each under its own load tool.
 
 All servers run on the first core, and the load on the second; in the suite "stack" they share both.
-A server is "short of CPU" if it uses 85 % of its core. Needs micromamba, Maven and Java 17.
+A server is "short of CPU" if it uses 85 % of its core. Needs micromamba, Maven and Java 25.
 Prints a Markdown table per suite, and writes the results and a chart to BUILD/bench-results.
 """
 
