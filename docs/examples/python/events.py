@@ -15,7 +15,7 @@ with pika.Connection(pika.URLParameters("amqp://guest:guest@127.0.0.1:5672")) as
 
     redis.Redis.from_url("redis://127.0.0.1:6379").set("session:42", "Ada", px=100)
 
-    events = Queue()
+    events = Queue[pika.spec.Basic.Deliver]()
     channel.basic_consume("logouts", lambda _channel, delivery, _properties, _body: events.put(delivery))
     delivery = events.get()
     print(delivery.routing_key)

@@ -14,7 +14,7 @@ with pika.Connection(pika.URLParameters("amqp://guest:guest@127.0.0.1:5672")) as
         transaction.execute_command("GOMSG", "PUBLISH", "", "mail", "order 1 is paid")
         transaction.execute()
 
-    mail = Queue()
+    mail = Queue[tuple[pika.spec.Basic.Deliver, bytes]]()
     channel.basic_consume("mail", lambda _channel, delivery, _properties, body: mail.put((delivery, body)))
     delivery, body = mail.get()
     print(body.decode())

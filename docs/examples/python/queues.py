@@ -7,7 +7,7 @@ import pika
 with pika.Connection(pika.URLParameters("amqp://guest:guest@127.0.0.1:5672")) as connection:
     channel = connection.channel()
     channel.queue_declare("work", durable=True)
-    confirms = Queue()
+    confirms = Queue[pika.frame.Method]()
     channel.confirm_delivery(confirms.put)
     channel.basic_publish("", "work", "job from Python", pika.BasicProperties(delivery_mode=2))
     assert isinstance(confirms.get().method, pika.spec.Basic.Ack)  # the job is safe

@@ -19,7 +19,7 @@ producer.flush()
 with pika.Connection(pika.URLParameters("amqp://guest:guest@127.0.0.1:5672")) as connection:
     channel = connection.channel()
     channel.queue_declare("orders", durable=True, arguments={"x-queue-type": "stream"})
-    confirms = Queue()
+    confirms = Queue[pika.frame.Method]()
     channel.confirm_delivery(confirms.put)
     channel.basic_publish("", "orders", "by basic.publish")
     assert isinstance(confirms.get().method, pika.spec.Basic.Ack)
