@@ -7,7 +7,7 @@ import sys
 
 
 class Packages:
-    """`here` has the pins (clients.txt; package.json and its lock; go.mod) and the sources, `where` gets them."""
+    """`here` has the pins (clients.txt; package.json and lock; go.mod; pom.xml) and sources, `where` gets them."""
 
     def __init__(self, here: str, where: str) -> None:
         self.here, self.where = here, where
@@ -50,6 +50,13 @@ class Packages:
         if not self.install("node", "npm", command, ["package.json", "package-lock.json"]):
             return None
         return ["node", self.source(program)]
+
+    def jars(self) -> str | None:
+        """The folder with the libraries of pom.xml. It is emptied first, or earlier versions stay on the class path."""
+        command = "rm -rf java && mvn -q -B dependency:copy-dependencies -DoutputDirectory=java"
+        if not self.install("java", "mvn", ["sh", "-c", command], ["pom.xml"]):
+            return None
+        return os.path.join(self.where, "java")
 
     def go(self, *sources: str) -> list[str] | None:
         """How to run the Go program of these files with the modules of go.mod."""

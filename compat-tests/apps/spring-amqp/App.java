@@ -41,7 +41,7 @@ public class App {
     static void declarations(String q) {
         same(admin.getQueueInfo(q), null);
         declare(QueueBuilder.durable(q).quorum().deliveryLimit(3));
-        same(admin.getQueueInfo(q).getMessageCount(), 0);
+        same(admin.getQueueInfo(q).getMessageCount(), 0L);
         same(admin.declareQueue(new AnonymousQueue()).startsWith("spring.gen-"), true);
         try {
             admin.declareQueue(new Queue(q));
@@ -59,7 +59,7 @@ public class App {
         for (String key : List.of(q, q, q + "-missing")) {
             var data = new CorrelationData();
             sender.convertAndSend("", key, "m", data);
-            boolean ack = data.getFuture().get(LIMIT_S, TimeUnit.SECONDS).isAck();
+            boolean ack = data.getFuture().get(LIMIT_S, TimeUnit.SECONDS).ack();
             fates.add(data.getReturned() != null ? data.getReturned().getReplyText() : ack ? "ack" : "nack");
         }
         same(fates, List.of("ack", "nack", "NO_ROUTE"));

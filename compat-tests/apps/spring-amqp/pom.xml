@@ -7,7 +7,7 @@
     <dependency>
       <groupId>org.springframework.amqp</groupId>
       <artifactId>spring-rabbit</artifactId>
-      <version>3.2.6</version>
+      <version>4.2.1</version>
     </dependency>
   </dependencies>
 </project>
