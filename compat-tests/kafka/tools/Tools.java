@@ -20,7 +20,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 
 public class Tools {
     static final Map<TopicPartition, String> owners = new ConcurrentHashMap<>();
@@ -195,7 +195,7 @@ public class Tools {
             }
             default -> {
                 try {
-                    var main = Class.forName((words[0].startsWith("kafka.") ? "" : "org.apache.kafka.tools.") + words[0]).getMethod("main", String[].class);
+                    var main = Class.forName("org.apache.kafka.tools." + words[0]).getMethod("main", String[].class);
                     main.invoke(null, (Object) Arrays.copyOfRange(words, 1, words.length));
                 } catch (InvocationTargetException e) {
                     if (e.getCause() instanceof Ended ended) {
