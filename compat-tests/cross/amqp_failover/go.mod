@@ -1,5 +1,5 @@
 module amqp_failover
 
-go 1.16
+go 1.27
 
-require github.com/rabbitmq/amqp091-go v1.9.0
+require github.com/rabbitmq/amqp091-go v1.17.0

@@ -63,8 +63,7 @@ class Tools(Packages):
         return {name: argv for name, argv in found.items() if argv}
 
     def java(self, *shared, **classes):
-        jars = os.path.join(self.where, "java")
-        if shutil.which("javac") is None or not self.install("java", "mvn", ["mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=" + jars], ["pom.xml"]):
+        if shutil.which("javac") is None or (jars := self.jars()) is None:
             return {}
         sources = [self.source(name + ".java") for name in ["Steady", *shared, *classes.values()]]
         subprocess.run(["javac", "-cp", jars + "/*", "-d", jars] + sources, check=True)

@@ -2,14 +2,14 @@
 import java.util.Arrays;
 import java.util.stream.Collectors;
 import redis.clients.jedis.HostAndPort;
-import redis.clients.jedis.JedisCluster;
+import redis.clients.jedis.RedisClusterClient;
 
 public class JedisClient extends Keys {
-    private final JedisCluster r;
+    private final RedisClusterClient r;
 
     JedisClient(String[] args) {
         super(args);
-        r = new JedisCluster(Arrays.stream(addresses).map(HostAndPort::from).collect(Collectors.toSet()));
+        r = RedisClusterClient.create(Arrays.stream(addresses).map(HostAndPort::from).collect(Collectors.toSet()));
     }
 
     @Override

@@ -1,5 +1,5 @@
-// Lettuce's cluster client (see run), with what its manual advises: a periodic refresh of its map, without which it keeps the one it began with, and a limit for commands, since one
-// that waits for a dead node's connection waits for that node to come back, by default for a minute.
+// Lettuce's cluster client (see run), with what its manual advises: a periodic refresh of its map and a limit for commands,
+// since one that waits for a dead node's connection waits for that node to come back, by default for a minute.
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.cluster.ClusterClientOptions;
 import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
@@ -17,7 +17,7 @@ public class LettuceClient extends Keys {
         RedisClusterClient client = RedisClusterClient.create(
             Arrays.stream(addresses).map(a -> RedisURI.builder().withHost(host(a)).withPort(port(a)).withTimeout(Duration.ofSeconds(1)).build()).collect(Collectors.toList()));
         ClusterTopologyRefreshOptions refresh =
-            ClusterTopologyRefreshOptions.builder().enableAllAdaptiveRefreshTriggers().enablePeriodicRefresh(Duration.ofSeconds(1)).build();
+            ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(1)).build();
         client.setOptions(ClusterClientOptions.builder().topologyRefreshOptions(refresh).build());
         r = client.connect().sync();
     }

@@ -9,13 +9,13 @@ import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.Metric;
 import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.serialization.*;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 
 public class JavaClient {
     static final String TLS = System.getenv("TLS"), KAFKA = System.getenv("KAFKA");
     static final String SECURITY = "org.apache.kafka.common.security.";
     static final long STEADY_MS = 5000; // more than two logins
-    static final ByteArrayOutputStream said = new ByteArrayOutputStream(); // Scala keeps its first System.out
+    static final ByteArrayOutputStream said = new ByteArrayOutputStream();
 
     static void check(boolean holds, Object what) {
         if (!holds)
@@ -46,6 +46,7 @@ public class JavaClient {
 
             p.put("sasl.jaas.config", oauth + "Module required;");
             p.put("sasl.login.callback.handler.class", oauth + "CallbackHandler");
+            System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", "file:" + token);
             p.put("sasl.oauthbearer.token.endpoint.url", "file:" + token);
         }
         return p;
@@ -101,7 +102,7 @@ public class JavaClient {
         said.reset();
         System.setOut(new PrintStream(said, true));
         try {
-            Class.forName("kafka.admin." + name).getMethod("main", String[].class).invoke(null, (Object) argv);
+            Class.forName("org.apache.kafka.tools." + name).getMethod("main", String[].class).invoke(null, (Object) argv);
         } finally {
             System.setOut(out);
         }

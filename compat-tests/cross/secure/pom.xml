@@ -6,8 +6,8 @@
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId>
-      <artifactId>kafka_2.13</artifactId>
-      <version>3.9.1</version>
+      <artifactId>kafka-tools</artifactId>
+      <version>4.4.0</version>
     </dependency>
   </dependencies>
 </project>

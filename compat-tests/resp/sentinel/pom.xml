@@ -4,6 +4,6 @@
   <artifactId>sentinel-clients</artifactId>
   <version>1</version>
   <dependencies>
-    <dependency><groupId>org.redisson</groupId><artifactId>redisson</artifactId><version>4.7.0</version></dependency>
+    <dependency><groupId>org.redisson</groupId><artifactId>redisson</artifactId><version>4.9.0</version></dependency>
   </dependencies>
 </project>

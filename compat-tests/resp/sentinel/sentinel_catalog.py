@@ -52,9 +52,7 @@ class Installer(Packages):
         return shutil.copy(os.path.join(folder, name), self.where)
 
     def java(self, program: str) -> list[str] | None:
-        jars = os.path.join(self.where, "java")
-        download = ["mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=" + jars]
-        if not self.install("java", "mvn", download, ["pom.xml"]):
+        if (jars := self.jars()) is None:
             return None
         sources = [self.source(program), self.source("Steady.java")]
         subprocess.run(["javac", "-cp", jars + "/*", "-d", jars, *sources], check=True)
