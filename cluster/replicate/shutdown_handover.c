@@ -139,7 +139,8 @@ static bool all_shipped(const struct replication *all)
     return true;
 }
 
-static void poll_shards(struct replication *all, void (*check)(struct worker *w, struct mail *m), uint64_t for_us)
+static void poll_shards(struct replication *all, void (*check)(struct worker *w, struct mail *m),
+                        uint64_t for_us)
 {
     uint64_t until = replication_now_us() + for_us;
 

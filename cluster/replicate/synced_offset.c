@@ -67,7 +67,8 @@ static bool is_awaited(struct rpart *part, const struct rpos *pos, uint64_t now)
 {
     uint32_t electable = part->rec.insync | part->pending | part->rec.eligible | part->rec.last_known;
 
-    return (electable >> part->followers[pos->slot].member & 1) || synced_offset_awaits_joiner(part, pos, now);
+    return (electable >> part->followers[pos->slot].member & 1) ||
+           synced_offset_awaits_joiner(part, pos, now);
 }
 
 /* Returns the offset that all awaited followers have fsynced. */
@@ -104,7 +105,8 @@ void synced_offset_update(struct rlog *l)
     synced = MIN_OF(synced, on_followers);
     if (!has_majority(part) && needs_majority(l))
         return;
-    if (synced < wanted && (unsigned)__builtin_popcount(part->rec.last_known & ~part->rec.insync) > part->rec.lag_allowance)
+    if (synced < wanted &&
+        (unsigned)__builtin_popcount(part->rec.last_known & ~part->rec.insync) > part->rec.lag_allowance)
         watermark_hasten_vouch(part);
     log_set_synced(l->log, synced);
 }

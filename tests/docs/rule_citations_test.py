@@ -20,7 +20,7 @@ NOT_READ = {"corpus", "regressions", "docs"}  # bytes, seeds, and the examples i
 # "rule 12c", "rules 1 to 3", "Rules 2, 3 and 7"; then "P21", "R1 to R5". Clauses have no row.
 IN_WORDS = re.compile(r"\b[Rr]ules?\s+(\d+[a-c]?(?:(?:,| and| or| to)+ \d+[a-c]?)*)\b")
 BY_LETTER = re.compile(r"(?<![\w\\-])([CDIPR])(\d{1,2})(?:(?: to |-)\1(\d{1,2}))?\b(?!-)")
-NO_RULES = {"I8", "I16", "I32", "I64", "P50", "P99"}  # types of fields, percentiles
+NO_RULES = {"I8", "I16", "I32", "I64", "P50", "P99", "C23"}  # types of fields, percentiles, the language
 ROW = re.compile(r"^\*\*(?:Rule )?([CDIPR]?\d+), [^*]+\.\*\*", re.MULTILINE)
 
 

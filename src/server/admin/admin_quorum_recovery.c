@@ -56,7 +56,8 @@ static bool must_stay(struct server *s, const struct topology_take_over *t, uint
             topo_set_remove(&survivors, t->lost[k]);
         if (survivors.count == 0 && p->use != TOPO_USE_FREE)
             has_last_replica |= topo_is_replica(p, node);
-        settled &= survivors.count == 0 ? p->leader == 0 : topo_set_has(&survivors, p->leader) && !p->needs_tail;
+        settled &=
+            survivors.count == 0 ? p->leader == 0 : topo_set_has(&survivors, p->leader) && !p->needs_tail;
     }
     topology_unpin(s->topology);
     return has_last_replica && settled;

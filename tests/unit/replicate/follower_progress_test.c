@@ -56,7 +56,7 @@ static void begin_at(struct speaker *f, uint32_t leader)
 static void begin(struct speaker *f)
 {
     sim_init(&s, 3, 1);
-    s.lag_max_ms = 60000; /* it stays in the set */
+    s.lag_max_ms = 60000;                /* it stays in the set */
     s.level = MAJORITY_COMMIT_LEVEL - 1; /* so that the high watermark shows what it counts for */
     sim_begin(&s, 3);
     begin_at(f, sim_leader(&s, 0));

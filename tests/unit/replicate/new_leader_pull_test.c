@@ -22,7 +22,8 @@ static void elect_last_known(uint32_t chosen)
     topo_change_of(&c, topo_partition_at(&s.state.v, 0));
     pthread_mutex_unlock(&s.mutex);
     c.unclean = true;
-    c.accepts_loss = !topo_node_alive(topo_node_find(&s.state.v, chosen % 3 + 1)); /* then no recovery quorum is alive */
+    c.accepts_loss =
+        !topo_node_alive(topo_node_find(&s.state.v, chosen % 3 + 1)); /* then no recovery quorum is alive */
     c.leader = chosen;
     c.insync = c.eligible = (struct topo_replica_set){0};
     topo_set_add(&c.insync, chosen);

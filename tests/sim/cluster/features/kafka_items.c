@@ -46,8 +46,8 @@ void topic_create(struct workload *w, const char *topic, unsigned partitions, en
         kafka_put_string(&encoded, "synced");
         strings += 2;
     }
-    error = kafka_call(w->kafka, &create_topics, NULL, topic, partitions, moves ? -1 : (int)world.replicas, 0, strings / 2,
-                       buf_slice(&encoded), 5000, 0);
+    error = kafka_call(w->kafka, &create_topics, NULL, topic, partitions, moves ? -1 : (int)world.replicas, 0,
+                       strings / 2, buf_slice(&encoded), 5000, 0);
     if (error != 0 && error != TOPIC_ALREADY_EXISTS)
         world_fail("the topic %s cannot be created: error %d", topic, error);
     if (moves)
