@@ -51,7 +51,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/s
 	%D%/apps/bunny/run %D%/apps/bunny/app.rb %D%/apps/php-amqplib/run %D%/apps/php-amqplib/app.php \
 	%D%/apps/rq/run %D%/apps/rq/app.py %D%/apps/rq/jobs.py %D%/apps/rq/clients.txt \
 	%D%/apps/search/app.py %D%/apps/search/libraries.py %D%/apps/search/clients.txt \
-	%D%/apps/search/KNOWN.md \
+	%D%/apps/search/KNOWN.md %D%/apps/search/.python-version \
 	%D%/apps/sidekiq/run %D%/apps/sidekiq/app.rb %D%/apps/sidekiq/jobs.rb \
 	%D%/apps/django/run %D%/apps/django/app.py %D%/apps/django/clients.txt \
 	%D%/apps/limiter/run %D%/apps/limiter/app.js %D%/apps/limiter/package.json %D%/apps/limiter/package-lock.json \

@@ -35,10 +35,16 @@ class Packages:
         return os.path.join(self.where, name)
 
     def python(self, program: str, *modules: str) -> list[str] | None:
-        """How to run the Python program, which imports these modules, with the packages of clients.txt."""
+        """How to run the Python program, which imports these modules, with the packages of clients.txt.
+
+        A .python-version beside it selects an older Python, for packages that do not support the current one."""
+        python, pins = sys.executable, ["clients.txt"]
         pip = "venv/bin/python -m pip install -q --no-deps -r clients.txt"
-        command = '"%s" -m venv --clear venv && %s' % (sys.executable, pip)
-        if not self.install("python", sys.executable, ["sh", "-c", command], ["clients.txt"]):
+        if os.path.exists(version := os.path.join(self.here, ".python-version")):
+            python, pins = "python" + open(version).read().strip(), [*pins, ".python-version"]
+            pip += " --ignore-requires-python"  # langchain-redis declares an even older one
+        command = '"%s" -m venv --clear venv && %s' % (python, pip)
+        if not self.install("python", python, ["sh", "-c", command], pins):
             return None
         for module in modules:
             self.source(module)
