@@ -394,9 +394,12 @@ def tracked_keys_in_resp3(t: Target) -> None:
         same(w.reply(), push(b"b"))
         other.do("FLUSHALL")
         same(w.reply(), push())
-        w.do("GET", "a")
+        # A flush that has to wait for a partition is also announced for the part that it has done.
+        replies = (reply for reply in iter(w.reply, ...) if reply != push())
+        w.send(w.pack("GET", "a"))
+        same(next(replies), None)
         w.send(w.pack("SET", "a", 1))  # one's own changes come behind the answer
-        same((w.reply(), w.reply()), ("+OK", push(b"a")))
+        same((next(replies), next(replies)), ("+OK", push(b"a")))
         check(
             w,
             (("CLIENT", "TRACKING", "ON", "NOLOOP"), "+OK"),

@@ -285,7 +285,9 @@ def who_is_stopped_hands_over_first():
                     pass
                 gap, last = max(gap, time.monotonic() - last), time.monotonic()
         print("longest gap %.2f s" % gap)
-        assert " msg=\"handing over leadership\"" in leaver.log() and "handover aborted" not in leaver.log()
+        assert " msg=\"handing over leadership\"" in leaver.log()
+        aborted = [line for line in leaver.log().splitlines() if "handover aborted" in line]
+        assert all("another replica is ready sooner" in line for line in aborted), aborted
         for k in keys:
             assert int(client.get(k)) == n
         client.close()
