@@ -11,7 +11,7 @@ from node import eventually
 
 CLUSTER = {"total_partitions": 8, "replace_after": "10s"}
 TEST_VALUES = {
-    "config": {"kv": {"ack": "quorum"}, "node": {"threads": 1}, "cluster": CLUSTER},
+    "config": {"node": {"threads": 1}, "cluster": CLUSTER},
     "shutdown": {"delaySeconds": 1},
     "definitions": {"topics": [{"name": "load", "partitions": 6}]},
 }

@@ -26,7 +26,7 @@ redis:
   # cluster: sharded, for Redis Cluster clients. primary: for plain and Sentinel clients.
   mode: cluster
 
-# Sections of gomsg.yaml(5), such as {kv: {ack: quorum}}. They override the chart's settings.
+# Sections of gomsg.yaml(5), such as {kv: {maxmemory: 4GiB}}. They override the chart's settings.
 config: {}
 
 auth:
