@@ -80,7 +80,8 @@ def issue_certificate(name):
     """Returns the TLS Secret of a release, with the names that the manual requires."""
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90"
     if not (WORK / "ca.crt").exists():
-        run(*(request + " -subj /CN=ca -keyout ca.key -out ca.crt").split(), cwd=WORK)
+        authority = " -subj /CN=ca -keyout ca.key -out ca.crt -addext keyUsage=critical,keyCertSign"
+        run(*(request + authority).split(), cwd=WORK)
     headless = "%s-headless.%s" % (name, DOMAIN)
     request += " -subj /CN=node -CA ca.crt -CAkey ca.key -keyout tls.key -out tls.crt"
     request += " -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth"
