@@ -147,6 +147,9 @@ Test(cost, a_hot_log_that_rests_keeps_little_of_its_window_mapped, .timeout = 60
     char dir[64];
     size_t before, rest = 0;
 
+#ifdef GM_SANITIZE
+    cr_skip("sanitized build: memory use is not representative");
+#endif
     rig_init(&r);
     rig_close(&r);
     r.opt.hot_idle_s = 600;
