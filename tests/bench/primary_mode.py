@@ -93,7 +93,7 @@ class GoMsg(Deployment):
     """Three nodes with one worker each."""
 
     def __init__(self, stack: contextlib.ExitStack) -> None:
-        cluster = stack.enter_context(Cluster(3, "--resp.mode=primary", "--resp.sentinel_listen="))
+        cluster = stack.enter_context(Cluster(3, "--resp.mode=primary", "--kv.ack=leader", "--resp.sentinel_listen="))
         self.members = {m.ports["resp"]: m for m in cluster.members}
         self.processes = {port: m.process for port, m in self.members.items()}
         self.sentinels = list(self.members)

@@ -63,7 +63,7 @@ def cpu_us(pid: int, c: Resp, prepare: list[Command], commands: list[Command]) -
 def measure_cpu(program: str) -> None:
     port = free_port()
     times: dict[str, list[list[float]]] = {}
-    with Node() as node, tempfile.TemporaryDirectory() as folder:
+    with Node("--kv.ack=leader") as node, tempfile.TemporaryDirectory() as folder:
         node.start()
         options = ["--bind", "127.0.0.1", "--port", str(port), "--dir", folder, "--save", "", "--appendonly", "yes"]
         valkey = subprocess.Popen([program, *options], stdout=subprocess.DEVNULL)
@@ -122,10 +122,10 @@ def main() -> None:
         return
     with contextlib.ExitStack() as stack:
         if args.nodes == 1:
-            nodes = [stack.enter_context(Node())]
+            nodes = [stack.enter_context(Node("--kv.ack=leader"))]
             nodes[0].start()
         else:
-            nodes = members = stack.enter_context(Cluster(3)).members
+            nodes = members = stack.enter_context(Cluster(3, "--kv.ack=leader")).members
             eventually(
                 lambda: {row["health"] for row in members[0].gomsg("cluster", "partitions")} == {"ok"},
                 60,

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """How long a failover takes, seen by the clients people use: redis-py Cluster, librdkafka (confluent-kafka), pika.
 
-    failover_bench.py [--rounds 20] [--levels leader,quorum] [--faults kill,pause,cut,isolate] [--seed N] [--clients resp,kafka,amqp] [--trace DIR]
+    failover_bench.py [--rounds 20] [--levels leader,synced] [--faults kill,pause,cut,isolate] [--seed N] [--clients resp,kafka,amqp] [--trace DIR]
 
 A round: each client writes to something that one node leads; that node is killed with -9, paused, cut off from the other nodes, or isolated from them and from the clients; the longest time without a
 successful write from then on. The AMQP publisher is connected to another node (amqp) and, for kills, one more to the leader
@@ -242,7 +242,7 @@ class Bench:
 def main():
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("--rounds", type=int, default=20)
-    p.add_argument("--levels", default="leader,quorum")
+    p.add_argument("--levels", default="leader,synced")
     p.add_argument("--faults", default="kill,pause,cut")
     p.add_argument("--topic-partitions", type=int, default=0, help="so many more, with a record each")
     p.add_argument("--clients", default="resp,kafka,amqp")
