@@ -246,7 +246,7 @@ Test(majority, a_member_that_never_followed_this_leader_is_awaited)
     struct log *empty;
 
     begin();
-    create_topic("t", 1, "3");
+    create_topic("t", 1, NULL);
     sim_isolate(&s, 3, true);
     p = record();
     topo_change_of(&c, &p);
