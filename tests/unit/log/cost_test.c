@@ -210,7 +210,12 @@ Test(cost, hot_logs_are_bounded_and_cool_when_idle, .timeout = 60)
         rig_append(&r, l[4], 100, 100);
     }
     log_store_sync(r.s);
+#ifdef GM_SANITIZE
+    (void)rss;
+    fputs("skip memory of hot logs - sanitized build: memory use is not representative\n", stderr);
+#else
     cr_assert_lt(mem_rss(), rss + (3u << 20), "RSS was %zu, is %zu", rss, mem_rss());
+#endif
     for (int i = 0; i < 300; i++) {
         log_store_stats(r.s, &st);
         if (st.hot_logs == 0)
