@@ -799,9 +799,13 @@ static void take_verdict(struct fetcher *f, uint32_t index, enum fetch_verdict v
 {
     struct rpart *part = rpart_find(f->r, index);
 
-    (void)epoch;
-    if (part == NULL || part->following != f || verdict == FETCH_OK)
+    if (part == NULL || part->following != f)
         return;
+    if (verdict == FETCH_OK) {
+        if (!part->subscribed && epoch == part->epoch) /* it was refused, and the leader is ready now */
+            subscribe(part);
+        return;
+    }
     /* One of us has not heard of the newest record yet. */
     part->subscribed = false;
     forget_reports(part);

@@ -704,6 +704,7 @@ void session_tell_where(struct log *log, int64_t end, int32_t epoch, struct fetc
 /* Until when the log lagged only because its follower was busy with other records; 0: it has another cause. */
 uint64_t session_busy_until(const struct rpos *pos);
 void session_progress(struct rlog *l, uint32_t node, uint64_t to); /* it takes a piece of a long batch, up to there */
+void session_announce_leadership(struct rpart *part);
 void session_forget(struct rpart *part); /* it is not led here any more */
 void sessions_stop(struct repl_shard *r); /* answers what is parked */
 void session_free(struct session *s);

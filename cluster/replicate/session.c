@@ -426,6 +426,19 @@ void session_resubscribe(struct session *s, struct rpart *part)
     session_answer_later(s);
 }
 
+/* A follower that subscribed a moment too early would otherwise wait before it asks again, and so would all commits. */
+void session_announce_leadership(struct rpart *part)
+{
+    for (unsigned i = 0; i < part->follower_count; i++) {
+        struct session *s = follower_session(part, &part->followers[i]);
+
+        if (s == NULL)
+            continue;
+        put_verdict(s, part->index, FETCH_OK, part->epoch);
+        session_answer_later(s);
+    }
+}
+
 void session_forget(struct rpart *part)
 {
     for (unsigned i = 0; i < part->follower_count; i++) {

@@ -399,6 +399,7 @@ static void begin_leading(struct rpart *part)
     part->stalled_successor = 0;
     part->hold_until_us = partition_former_lease_end(part->p);
     insync_note_record(part);
+    session_announce_leadership(part);
     diag_info("leads", "partition=%u epoch=%d end=%lld hw=%lld replicas=%u", part->index, part->epoch,
               (long long)log_end(part->main->log), (long long)log_hw(part->main->log), part->rec.count);
 }
