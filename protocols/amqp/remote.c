@@ -487,6 +487,27 @@ static void tick(struct worker *w, struct io_timer *t)
     remote_let_clients_go_on(all->aw);
 }
 
+static void retry_tick(struct worker *w, struct io_timer *t)
+{
+    struct amqp_remotes *all = CONTAINER_OF(t, struct amqp_remotes, retry_timer);
+
+    if (worker_now_us(w) >= all->retry_until_us)
+        io_timer_stop(w, t);
+    tick_due(all, worker_now_us(w));
+    remote_let_clients_go_on(all->aw);
+}
+
+void remote_tick_until(struct amqp_worker *aw, uint64_t until_us)
+{
+    struct amqp_remotes *all = aw->remotes;
+
+    all->retry_until_us = MAX_OF(all->retry_until_us, until_us);
+    if (io_timer_active(&all->retry_timer))
+        return;
+    io_timer_init(&all->retry_timer, retry_tick);
+    io_timer_start(aw->worker, &all->retry_timer, REMOTE_FIRST_RETRY_US / 1000, REMOTE_FIRST_RETRY_US / 1000);
+}
+
 void amqp_remote_turn(struct amqp_worker *aw)
 {
     struct list now, *n;

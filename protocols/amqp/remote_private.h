@@ -10,6 +10,8 @@
 enum {
     REMOTE_TICK_MS = 50,
     REMOTE_RETRY_US = 20000,
+    REMOTE_FIRST_RETRY_US = 2000,
+    REMOTE_QUICK_RETRIES = 4, /* later ones wait for the tick */
     REMOTE_DOUBLINGS_MAX = 5, /* of that, for a batch that finds no room */
     REMOTE_CALL_MS = 30000, /* of a leader that stays one; another is asked as soon as the topology names it */
     REMOTE_ASK_US = 30000000, /* then the client is told */
@@ -131,6 +133,7 @@ struct amqp_remote {
     bool deduplicates, acks_synced;
     bool unreachable;  /* its leader was, at the last tick */
     uint64_t retry_us; /* not before */
+    struct backoff retries;
     uint64_t used_us;
     /* publishes */
     int16_t incarnation;
@@ -175,6 +178,8 @@ struct amqp_remotes {
     struct list full;  /* amqp_session.remote_full */
     uint64_t bytes;
     uint64_t serial;
+    struct io_timer retry_timer; /* for retries that are due long before the next tick */
+    uint64_t retry_until_us;
     struct io_timer timer;
 };
 
@@ -184,6 +189,7 @@ struct amqp_remote *remote_find(struct amqp_worker *aw, uint64_t queue_id); /* N
 struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32_t partition, uint32_t home, bool durable);
 /* Node and epoch to ask now; 0: nobody leads. */
 uint32_t remote_target(const struct amqp_remote *q, int32_t *ret_epoch);
+void remote_tick_until(struct amqp_worker *aw, uint64_t until_us); /* every REMOTE_FIRST_RETRY_US */
 void remote_needs_tick(struct amqp_worker *aw); /* the next tick comes within REMOTE_TICK_MS */
 void remote_mark_dirty(struct amqp_remote *q);
 void remote_put_head(const struct amqp_remote *q, struct buf *out, int32_t epoch, uint8_t flags);

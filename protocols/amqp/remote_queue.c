@@ -148,12 +148,22 @@ void remote_mark_dirty(struct amqp_remote *q)
     worker_hook_once(q->aw->worker, &q->aw->hook);
 }
 
-/* Any error may indicate a leader change, and an early retry is cheap. */
+/* Any error may indicate a handover, which takes a few milliseconds, so the first retries come early. */
 void remote_retry_later(struct amqp_remote *q, int err)
 {
-    q->retry_us = err == ERR_BUSY ? 0 : worker_now_us(q->aw->worker) + REMOTE_RETRY_US;
-    if (err == ERR_BUSY)
+    uint64_t now_us = worker_now_us(q->aw->worker), delay_us;
+
+    if (err == ERR_BUSY) {
+        q->retry_us = 0;
         remote_mark_dirty(q);
+        return;
+    }
+    if (now_us > q->retry_us + 4000ull * REMOTE_TICK_MS) /* the previous error is long over */
+        backoff_reset(&q->retries);
+    delay_us = backoff_next_us(&q->retries, REMOTE_FIRST_RETRY_US, REMOTE_RETRY_US);
+    q->retry_us = now_us + delay_us;
+    if (q->retries.failures <= REMOTE_QUICK_RETRIES)
+        remote_tick_until(q->aw, q->retry_us);
 }
 
 void remote_round_step(struct amqp_round *r)
