@@ -83,13 +83,15 @@ class Trial:
     def find_leader(self, connect: Callable, write: Callable) -> Iterator[float]:
         """Yields the time of each acknowledgement, and moves to the next node after anything else."""
         for node in itertools.cycle(self.nodes):
-            if self.over.wait(PAUSE_S / 2):
+            if self.over.wait(0.001):
                 return
             if node is self.victim and self.failed.is_set():
                 continue
             with contextlib.suppress(OSError, EOFError, RespError), contextlib.closing(connect(node)) as client:
-                while not self.over.wait(PAUSE_S) and write(client):
+                while write(client):
                     yield time.monotonic()
+                    if self.over.wait(PAUSE_S):
+                        return
 
     def redis(self, lane: int) -> Iterator[float]:
         key = next(key for key in map(str, itertools.count()) if slot_of(key) * LANES // SLOTS == lane)
@@ -132,6 +134,8 @@ class Trial:
             time.sleep(OBSERVE_S)
             self.over.set()
             end = time.monotonic()
+        if how == signal.SIGTERM:
+            self.victim.wait()
         return {name: max(longest_gap(lane.result(), failure, end) for lane in lanes) for name, lanes in runs.items()}
 
 
