@@ -166,7 +166,7 @@ class Bench:
         def nodes(protocol, order):
             return [[n.host, n.ports[protocol]] for n in order]
 
-        acks = "all" if level == "quorum" else "1"
+        acks = "all" if level != "leader" else "1"
         everybody = random.sample(list(cluster.nodes.values()), 3)
         clients = {}
         if "resp" in wanted:
