@@ -35,6 +35,7 @@ static void remote_free(struct amqp_remote *q)
 
     list_remove(&q->node);
     list_remove(&q->dirty);
+    list_remove(&q->retrying);
     list_remove(&q->active);
     if (--all->count == 0)
         io_timer_stop(q->aw->worker, &all->timer);
@@ -487,27 +488,6 @@ static void tick(struct worker *w, struct io_timer *t)
     remote_let_clients_go_on(all->aw);
 }
 
-static void retry_tick(struct worker *w, struct io_timer *t)
-{
-    struct amqp_remotes *all = CONTAINER_OF(t, struct amqp_remotes, retry_timer);
-
-    if (worker_now_us(w) >= all->retry_until_us)
-        io_timer_stop(w, t);
-    tick_due(all, worker_now_us(w));
-    remote_let_clients_go_on(all->aw);
-}
-
-void remote_tick_until(struct amqp_worker *aw, uint64_t until_us)
-{
-    struct amqp_remotes *all = aw->remotes;
-
-    all->retry_until_us = MAX_OF(all->retry_until_us, until_us);
-    if (io_timer_active(&all->retry_timer))
-        return;
-    io_timer_init(&all->retry_timer, retry_tick);
-    io_timer_start(aw->worker, &all->retry_timer, REMOTE_FIRST_RETRY_US / 1000, REMOTE_FIRST_RETRY_US / 1000);
-}
-
 void amqp_remote_turn(struct amqp_worker *aw)
 {
     struct list now, *n;
@@ -538,6 +518,8 @@ void amqp_remote_init(struct amqp_front *f)
 void amqp_remote_stop(struct amqp_worker *aw)
 {
     aw->left_cluster = true;
+    if (aw->remotes != NULL && io_timer_active(&aw->remotes->retry_timer))
+        io_timer_stop(aw->worker, &aw->remotes->retry_timer);
     for (unsigned i = 0; aw->remotes != NULL && i < REMOTE_BUCKETS; i++) {
         LIST_FOREACH (n, &aw->remotes->buckets[i]) {
             struct amqp_remote *q = LIST_ENTRY(n, struct amqp_remote, node);

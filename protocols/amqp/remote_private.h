@@ -134,6 +134,7 @@ struct amqp_remote {
     bool unreachable;  /* its leader was, at the last tick */
     uint64_t retry_us; /* not before */
     struct backoff retries;
+    struct list retrying;
     uint64_t used_us;
     /* publishes */
     int16_t incarnation;
@@ -179,7 +180,7 @@ struct amqp_remotes {
     uint64_t bytes;
     uint64_t serial;
     struct io_timer retry_timer; /* for retries that are due long before the next tick */
-    uint64_t retry_until_us;
+    struct list retrying;        /* their queues, while the timer is active */
     struct io_timer timer;
 };
 
@@ -189,7 +190,6 @@ struct amqp_remote *remote_find(struct amqp_worker *aw, uint64_t queue_id); /* N
 struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32_t partition, uint32_t home, bool durable);
 /* Node and epoch to ask now; 0: nobody leads. */
 uint32_t remote_target(const struct amqp_remote *q, int32_t *ret_epoch);
-void remote_tick_until(struct amqp_worker *aw, uint64_t until_us); /* every REMOTE_FIRST_RETRY_US */
 void remote_needs_tick(struct amqp_worker *aw); /* the next tick comes within REMOTE_TICK_MS */
 void remote_mark_dirty(struct amqp_remote *q);
 void remote_put_head(const struct amqp_remote *q, struct buf *out, int32_t epoch, uint8_t flags);

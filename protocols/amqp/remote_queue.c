@@ -148,6 +148,37 @@ void remote_mark_dirty(struct amqp_remote *q)
     worker_hook_once(q->aw->worker, &q->aw->hook);
 }
 
+static void run_due_retries(struct worker *w, struct io_timer *t)
+{
+    struct amqp_remotes *all = CONTAINER_OF(t, struct amqp_remotes, retry_timer);
+
+    LIST_FOREACH_SAFE (n, &all->retrying) {
+        struct amqp_remote *q = LIST_ENTRY(n, struct amqp_remote, retrying);
+
+        if (worker_now_us(w) >= q->retry_us) {
+            list_remove(n);
+            remote_mark_dirty(q);
+        }
+    }
+    if (list_empty(&all->retrying))
+        io_timer_stop(w, t);
+}
+
+static void retry_before_tick(struct amqp_remote *q)
+{
+    enum { PERIOD_MS = REMOTE_FIRST_RETRY_US / 1000 };
+    struct amqp_remotes *all = q->aw->remotes;
+
+    if (q->aw->left_cluster || list_linked(&q->retrying))
+        return;
+    if (!io_timer_active(&all->retry_timer)) {
+        list_init(&all->retrying);
+        io_timer_init(&all->retry_timer, run_due_retries);
+        io_timer_start(q->aw->worker, &all->retry_timer, PERIOD_MS, PERIOD_MS);
+    }
+    list_push_back(&all->retrying, &q->retrying);
+}
+
 /* Any error may indicate a handover, which takes a few milliseconds, so the first retries come early. */
 void remote_retry_later(struct amqp_remote *q, int err)
 {
@@ -163,7 +194,7 @@ void remote_retry_later(struct amqp_remote *q, int err)
     delay_us = backoff_next_us(&q->retries, REMOTE_FIRST_RETRY_US, REMOTE_RETRY_US);
     q->retry_us = now_us + delay_us;
     if (q->retries.failures <= REMOTE_QUICK_RETRIES)
-        remote_tick_until(q->aw, q->retry_us);
+        retry_before_tick(q);
 }
 
 void remote_round_step(struct amqp_round *r)
