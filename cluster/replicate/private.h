@@ -659,6 +659,7 @@ void handover_begin(struct rpart *part, uint32_t to); /* handover.c */
 
 /* shared_machine.c; leading */
 void shared_machine_begin(struct rpart *part); /* in the step that makes this node the leader */
+void shared_machine_note_tails(struct rpart *part);
 void shared_machine_end(struct rpart *part);   /* in the step that ends this, after the commits have failed */
 void shared_machine_update(struct rlog *l); /* before the high watermark is updated, and after the synced offset */
 

@@ -49,7 +49,7 @@ void shared_machine_begin(struct rpart *part)
     }
 }
 
-void shared_machine_end(struct rpart *part)
+void shared_machine_note_tails(struct rpart *part)
 {
     LIST_FOREACH (node, &part->logs) {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
@@ -62,7 +62,17 @@ void shared_machine_end(struct rpart *part)
             ASTORE(&part->left_quorum, covered);
         else if (l->key.kind == LOG_TOPIC && covered < log_end(l->log))
             ASTORE(&part->left_topic_tail, true);
-        (void)log_limit_quorum(l->log, INT64_MAX);
+    }
+}
+
+void shared_machine_end(struct rpart *part)
+{
+    shared_machine_note_tails(part);
+    LIST_FOREACH (node, &part->logs) {
+        struct log *log = LIST_ENTRY(node, struct rlog, node)->log;
+
+        if (log != NULL)
+            (void)log_limit_quorum(log, INT64_MAX);
     }
 }
 

@@ -230,7 +230,6 @@ static void fail_commits(struct rpart *part)
         if (l->log != NULL)
             log_fail_commits(l->log, ERR_NOT_LEADER);
     }
-    shared_machine_end(part);
 }
 
 /* Ends and epochs of a log that was not closed cleanly are known when it was scanned. */
@@ -329,6 +328,7 @@ void step_run(struct rpart *part)
         part->work_err = open_leader(part);
         return;
     }
+    shared_machine_note_tails(part); /* WAIT reads them as soon as it sees the new role */
     partition_set_role(p, want, MAX_OF(part->target.epoch, partition_epoch(p)));
     stream_table_admit(part->r->o.streams, part->index, false);
     queue_shelf_clear(partition_queues(p), 0);
@@ -340,6 +340,7 @@ void step_run(struct rpart *part)
         stream_table_close_partition(part->r->o.streams, part->index);
         fail_commits(part);
     }
+    shared_machine_end(part); /* also after a step that failed to open the next epoch */
     each_log(part, recover);
     if (part->target.link_role == LINK_RESETTING)
         part->work_err = link_reset_logs(part);
