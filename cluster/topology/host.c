@@ -236,6 +236,30 @@ static void note_level(struct topology_store *t)
         diag_info("the cluster's feature level was raised", "level=%u", t->identity.level);
 }
 
+/* A log that lost the entry for the second voter would let this node elect itself, beside the real cluster. An entry
+ * with two voters commits only when both have it on disk. */
+static void note_two_voters(struct topology_store *t, uint64_t index, struct slice config)
+{
+    struct raft_member *members;
+    size_t count, voters = 0;
+    bool votes = false;
+    int err;
+
+    if (index <= t->identity.raft_floor || raft_config_decode(config, &members, &count) != 0)
+        return;
+    for (size_t i = 0; i < count; i++) {
+        voters += members[i].voter;
+        votes |= members[i].voter && members[i].node.id == t->identity.node_id;
+    }
+    mem_free(members);
+    if (voters != 2 || !votes)
+        return;
+    t->identity.raft_floor = index;
+    err = identity_save(t->o.data_dir, &t->identity);
+    if (err < 0) /* a full disk must not stop the node; the next start applies the entry again */
+        diag_warn("node.id cannot be written", "error=%s", err_name(err));
+}
+
 static bool same_configuration(struct topology_store *t)
 {
     return t->config_index == raft_config_index(t->raft);
@@ -262,6 +286,8 @@ static void apply_committed(struct topology_store *t, uint64_t commit)
         t->applied++;
         if (e.kind == RAFT_ENTRY_COMMAND)
             apply_command(t, t->applied, slice_of(e.data, e.len));
+        else if (e.kind == RAFT_ENTRY_CONFIG)
+            note_two_voters(t, t->applied, slice_of(e.data, e.len));
         t->state.v.index = t->applied;
         if (e.term != t->applied_term) {
             t->applied_term = e.term;

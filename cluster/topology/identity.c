@@ -61,11 +61,11 @@ int identity_load(const char *data_dir, struct identity *ret)
     mem_free(path);
     if (err == 0) {
         buf_put_u8(&b, 0);
-        unsigned long long epoch = 0;
+        unsigned long long epoch = 0, floor = 0;
 
         ret->node_id = 0;
-        if (sscanf((char *)b.data, "cluster_id: %32s\nnode_uuid: %32s\nlevel: %u\nformed: %3s\nnode_id: %u\nepoch: %llu\n", cluster, node,
-                   &ret->level, formed, &ret->node_id, &epoch) < 4 ||
+        if (sscanf((char *)b.data, "cluster_id: %32s\nnode_uuid: %32s\nlevel: %u\nformed: %3s\nnode_id: %u\nepoch: %llu\nraft_floor: %llu\n", cluster, node,
+                   &ret->level, formed, &ret->node_id, &epoch, &floor) < 4 ||
             !parse_hex(cluster, ret->cluster_id) || !parse_hex(node, ret->node_uuid) || !sum_is_right(&b) ||
             is_truncated((const char *)b.data, ret->level))
             err = ERR_CORRUPT;
@@ -73,6 +73,7 @@ int identity_load(const char *data_dir, struct identity *ret)
             err = ERR_LEVEL;
         ret->formed = strcmp(formed, "yes") == 0;
         ret->epoch = epoch;
+        ret->raft_floor = floor;
     }
     buf_fini(&b);
     return err;
@@ -88,6 +89,8 @@ int identity_save(const char *data_dir, const struct identity *id)
     identity_hex(id->node_uuid, node);
     buf_printf(&b, "cluster_id: %s\nnode_uuid: %s\nlevel: %u\nformed: %s\nnode_id: %u\nepoch: %llu\n", cluster, node, id->level,
                id->formed ? "yes" : "no", id->node_id, (unsigned long long)id->epoch);
+    if (id->raft_floor != 0) /* the previous release ignores this line */
+        buf_printf(&b, "raft_floor: %llu\n", (unsigned long long)id->raft_floor);
     buf_printf(&b, "sum: %08x\n", crc32c(0, b.data, b.len));
     err = file_replace(path, b.data, b.len);
     buf_fini(&b);

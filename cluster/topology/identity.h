@@ -24,6 +24,7 @@ struct identity {
     bool formed;
     uint32_t node_id;
     uint64_t epoch;
+    uint64_t raft_floor; /* the Raft log has been durable up to this index; 0: unknown */
 };
 
 /* ERR_NOT_FOUND: a new directory; ERR_CORRUPT; ERR_LEVEL: written by a newer version. */

@@ -416,6 +416,22 @@ static int give_up_log(struct topology_store *t, char *why, size_t why_size)
     return err;
 }
 
+/* A truncated file looks like a torn write. A log that is being fetched again is short, but elects nobody. */
+static int check_log_length(struct topology_store *t)
+{
+    const struct raft_recovered *rec = &t->recovered;
+    uint64_t last = MAX_OF(rec->base + rec->entry_count, rec->snapshot.index);
+    uint64_t last_term = rec->entry_count != 0 ? rec->entries[rec->entry_count - 1].term : rec->base_term;
+
+    if (last >= t->identity.raft_floor || last_term < rec->repair_term)
+        return 0;
+    diag_error("the Raft log cannot be read", "dir=%s err=\"it ends at entry %llu, but had reached %llu\"", t->raft_dir,
+               (unsigned long long)last, (unsigned long long)t->identity.raft_floor);
+    raft_store_close(t->disk);
+    t->disk = NULL;
+    return ERR_CORRUPT;
+}
+
 static int open_disk(struct topology_store *t, char *why, size_t why_size)
 {
     struct slice payload = SLICE_NONE;
@@ -426,6 +442,8 @@ static int open_disk(struct topology_store *t, char *why, size_t why_size)
         err = raft_store_open(t->raft_dir, wake_from_disk, t, &t->disk, &t->recovered, &payload);
     if (why[0] != '\0')
         return err;
+    if (err == 0)
+        err = check_log_length(t);
     if (err == ERR_CORRUPT && t->o.bus != NULL && t->identity.formed && (err = give_up_log(t, why, why_size)) == 0)
         err = raft_store_open(t->raft_dir, wake_from_disk, t, &t->disk, &t->recovered, &payload);
     if (err == ERR_CORRUPT && t->o.bus == NULL)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import ARGS, DamageCluster, check, fill, flip, whole
-from local_cluster import add_vhost, vhosts
+from local_cluster import Cluster, add_vhost, vhosts
 from node import Node, StartError, eventually
 from refusals import answer_or_error
 from runner import run_tests, test
@@ -174,6 +174,24 @@ def files_that_are_deleted_under_a_leader_come_back():
         whole(c)
         check(c)
         assert not raft_files(hurt, "damaged-*")
+
+
+@test("faults")
+def a_log_truncated_to_its_first_voter_is_fetched_again():
+    expect_errors("the Raft log cannot be read")
+    with Cluster(1) as c:
+        first = c.members[0]
+        (path,) = raft_files(first, "log-*")
+        alone = Path(path).read_bytes()
+        for name in "n2", "n3":
+            eventually(c.add(name).begin().is_ready)
+        eventually(lambda: sum(m["voter"] for m in first.status()["members"]) == 3)
+        add_vhost(first, "later")
+        first.kill()
+        Path(path).write_bytes(alone)
+        eventually(first.begin().is_ready)
+        assert "later" in vhosts(first)
+        assert len(put_aside(first, "log-*")) == 1
 
 
 if __name__ == "__main__":
