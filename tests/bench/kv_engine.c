@@ -47,7 +47,7 @@ static void setup(void)
     c = (struct kv_ctx){.kv = kv_new(NULL), .fx = &fx, .now_ms = 1, .rand = &rnd};
 }
 
-static const uint8_t value[32] = "thirty-two bytes of a value.....";
+static const uint8_t value[32] __attribute__((nonstring)) = "thirty-two bytes of a value.....";
 
 static void fill_strings(void)
 {

@@ -48,7 +48,7 @@ static void enter(struct rig *r, struct partition_guard *g)
 
 static void put(struct rig *r, uint64_t i)
 {
-    static const uint8_t value[32] = "thirty-two bytes of a value.....";
+    static const uint8_t value[32] __attribute__((nonstring)) = "thirty-two bytes of a value.....";
     struct partition_guard g;
     char k[32];
     struct slice key = slice_of(k, (size_t)snprintf(k, sizeof(k), "key:%012llu", (unsigned long long)i));
