@@ -42,6 +42,7 @@ include cluster/wan/module.mk
 include cluster/replicate/module.mk
 include cluster/member/module.mk
 include cluster/login/module.mk
+include cluster/bucket/module.mk
 include cluster/backup/module.mk
 include protocols/http/module.mk
 include protocols/resp/module.mk

@@ -40,6 +40,9 @@ resp:
   # Address advertised to TLS clients; empty: the host advertised to plaintext clients, with the TLS
   # port. Cluster only
   tls_advertise: ''
+  # Added to each Redis port for the node's replica address in cluster mode; 0: none; -1: 10000, or
+  # none if a Redis address is advertised or remote clients need no login. Cluster only
+  replica_port_offset: -1
   # Listen addresses for the Sentinel protocol in primary mode; empty: see resp.sentinel_port
   sentinel_listen: []
   # Listen addresses for the Sentinel protocol over TLS
@@ -78,8 +81,8 @@ resp:
   # Number of databases available to SELECT on a standalone node and in primary mode. Reloadable,
   # the same on all nodes
   databases: 16
-  # Number of databases available to SELECT on cluster nodes; Redis Cluster has one. Reloadable, the
-  # same on all nodes
+  # Number of databases available to SELECT on cluster nodes; Redis Cluster has one. With 16, a
+  # higher resp.databases applies. Reloadable, the same on all nodes
   cluster_databases: 1
   # How a cluster serves Redis keys: cluster (sharded, as Redis Cluster), primary (one node leads
   # all keys, as Redis with Sentinel) or auto (the mode of the existing data; cluster for new data).
@@ -114,8 +117,9 @@ kafka:
   # Principals that may do everything on the Kafka listeners, separated by semicolons, as in Kafka's
   # super.users
   super_users: ''
-  # Kafka clients may use resources that no ACL names; false: they need an ACL for every resource
-  allow_everyone_if_no_acl_found: true
+  # Kafka clients may use resources that no ACL names; false: they need an ACL for every resource;
+  # auto: a resource stays closed when its last ACL is deleted
+  allow_everyone_if_no_acl_found: auto
   # Maximum number of Kafka connections
   max_connections: 10000
   # Memory limit for groups, offsets and producer state, above which new ones are refused; 0:
@@ -143,7 +147,7 @@ kafka:
   # timeout
   group_heartbeat_interval: 5s
   # Time for which committed offsets are kept once their group is empty or no longer subscribes to
-  # their topic
+  # their topic; the default also keeps them while their records exist
   offsets_retention: 7d
   # Maximum size of the metadata of a committed offset
   offset_metadata_max_bytes: 4KiB
@@ -206,8 +210,8 @@ amqp:
   # Time a delivery may stay unacknowledged before its channel is closed, unless the queue sets its
   # own timeout; 0: no limit. Reloadable
   consumer_timeout: 30m
-  # Whether a dead-lettered message is dropped or waits when its target is full, for durable queues
-  # that set no dead-letter strategy; auto: wait. Reloadable
+  # Whether a dead-lettered message is dropped or waits when its target is full or missing, for
+  # queues that set no dead-letter strategy; auto: wait. Reloadable
   dead_letter_overflow: auto
   # Confirm a transient message in a durable classic queue before it is committed, as RabbitMQ does;
   # a node failure can then lose it. Reloadable, the same on all nodes
@@ -331,8 +335,9 @@ log:
   fsync_interval: 1s
   # Size of a log segment file
   segment_bytes: 64MiB
-  # Age at which records are deleted, unless the topic sets or inherits retention.ms; -1: never.
-  # Reloadable, the same on all nodes
+  # Age at which records are deleted, unless the topic sets or inherits retention.ms; -1: never. The
+  # default also counts from their append, and skips Redis streams. Reloadable, the same on all
+  # nodes
   retention: 168h
   # Size retained per topic partition, unless the topic sets or inherits retention.bytes; -1: no
   # limit. Reloadable, the same on all nodes
@@ -369,7 +374,7 @@ cluster:
   # Number of nodes that form a new cluster, for seed names that resolve to several addresses; 0:
   # one node per entry of cluster.seeds. Cluster only
   expected_nodes: 0
-  # Shared secret with which nodes authenticate each other. Cluster only
+  # Shared secret with which nodes authenticate each other and encrypt their traffic. Cluster only
   secret: ''
   # Additional secret accepted during a rolling change of cluster.secret. Cluster only
   former_secret: ''
@@ -380,8 +385,8 @@ cluster:
   link_advertise: ""
   # Key of at least 32 random characters that linked clusters share. Cluster only
   link_secret: ""
-  # TLS between nodes: off, optional (used with nodes that support it, for a rolling change),
-  # required. Cluster only
+  # Certificates between nodes, instead of a key from cluster.secret: off, optional (for a rolling
+  # change), required. Cluster only
   tls: off
   # Number of partitions across which keys, queues and topics are sharded, for a new cluster;
   # gomsgctl config set raises it online
@@ -425,9 +430,9 @@ security:
   # Accept remote clients without authentication and nodes without cluster.secret; for trusted
   # networks only. Reloadable
   allow_unauthenticated: false
-  # Local clients need no authentication and may log in as guest; false: they are treated as remote
-  # clients. Reloadable
-  trust_loopback: true
+  # Whether local clients need no authentication and may log in as guest; false: they are treated as
+  # remote clients; auto: until a user gets a password. Reloadable
+  trust_loopback: auto
   # Access for the user guest: local (local clients only) or open (an administrator from any
   # address, as in the RabbitMQ image)
   guest: local
@@ -503,8 +508,12 @@ s3:
   encryption: ""
   # Deadline of a request, including its retries
   timeout: 30s
+  # Maximum bytes per second that this node uploads for tiered topics; 0: no limit
+  upload_rate: 0
   # Memory for records that were read from the bucket, up to a quarter of the topics' memory budget
   cache_size: 128MiB
+  # Time for which the objects of deleted topics and of trimmed records stay in the bucket
+  deletion_grace: 72h
 
 # Logins, denials, changes and admin commands as JSON lines: user, address, action and result.
 audit:

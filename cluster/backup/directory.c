@@ -250,8 +250,8 @@ struct backup_folder *folder_open_remote(struct remote_store *store, const char 
     return f;
 }
 
-/* Returns a descriptor or an error. /tmp is often in memory. */
-static int open_temporary(struct buf *why)
+/* /tmp is often in memory. */
+int backup_open_temporary(struct buf *why)
 {
     const char *set = getenv("TMPDIR"), *dir = set != NULL && set[0] != '\0' ? set : "/var/tmp";
     int fd = file_open_unnamed(dir);
@@ -456,7 +456,7 @@ int folder_read(struct backup_folder *f, const struct manifest *m, const struct 
     struct reading r = {.log = l, .piece = p, .fn = fn, .arg = arg};
     struct name name = name_of(l, p);
     uint64_t size = p->bytes;
-    int fd = f->remote != NULL ? open_temporary(why) : open_file(f->pieces_fd, name.text, &size), err;
+    int fd = f->remote != NULL ? backup_open_temporary(why) : open_file(f->pieces_fd, name.text, &size), err;
 
     if (f->remote != NULL)
         err = fd < 0 ? fd
@@ -483,7 +483,7 @@ int folder_begin(struct backup_folder *f, struct buf *why)
     drop_unfinished(f);
     f->new_bytes = f->new_crc = 0;
     if (f->remote != NULL) {
-        f->new_fd = open_temporary(why);
+        f->new_fd = backup_open_temporary(why);
         return MIN_OF(f->new_fd, 0);
     }
     f->new_fd = openat(f->pieces_fd, UNFINISHED, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -547,14 +547,11 @@ static void remove_unlisted(struct backup_folder *f, const struct manifest *m)
     buf_fini(&named);
 }
 
-int folder_commit(struct backup_folder *f, const struct manifest *m, struct buf *why)
+static int replace_manifest(struct backup_folder *f, const struct manifest *m, struct buf *why)
 {
     struct buf bytes = {0};
-    int err;
+    int err = folder_begin(f, why);
 
-    if (f->remote != NULL)
-        return f->remote->commit(f->remote, m, why);
-    err = folder_begin(f, why);
     manifest_encode(m, false, &bytes);
     if (err == 0)
         err = folder_write(f, buf_slice(&bytes), why);
@@ -566,7 +563,28 @@ int folder_commit(struct backup_folder *f, const struct manifest *m, struct buf 
         err = rename_unfinished(f, f->fd, MANIFEST, why);
     if (err == 0 && fsync(f->fd) != 0)
         err = report_errno(f, "", why);
+    return err;
+}
+
+int folder_commit(struct backup_folder *f, const struct manifest *m, backup_deleted_fn *fn, void *arg,
+                  struct buf *why)
+{
+    struct manifest replaced = {0};
+    struct buf ignored = {0};
+    struct stat st;
+    bool deletes;
+    int err;
+
+    if (f->remote != NULL)
+        return f->remote->commit(f->remote, m, fn, arg, why);
+    deletes =
+        fstatat(f->fd, MANIFEST, &st, 0) == 0 && st.st_nlink == 1 && folder_load(f, &ignored, &replaced) == 0;
+    err = replace_manifest(f, m, why);
     if (err == 0)
         remove_unlisted(f, m);
+    if (err == 0 && deletes)
+        fn(arg, &replaced);
+    manifest_fini(&replaced);
+    buf_fini(&ignored);
     return err;
 }

@@ -15,6 +15,9 @@ struct backup_folder;
 /* Whether a directory contains nothing except lost+found and `but`. */
 bool backup_dir_is_empty(int fd, const char *but);
 
+/* Creates an unnamed file in $TMPDIR or /var/tmp. Returns its descriptor or an error. */
+int backup_open_temporary(struct buf *why);
+
 /* Opens and locks the directory. For writing, it is created if needed and must be empty or hold a backup. */
 int folder_open(const char *path, bool write, struct buf *why, struct backup_folder **ret);
 void folder_close(struct backup_folder *f); /* NULL is fine */
@@ -46,7 +49,10 @@ int folder_write(struct backup_folder *f, struct slice bytes, struct buf *why);
 /* Verifies the new piece like folder_read and gives it its final name. Fills in the CRC if `p` has none. */
 int folder_end(struct backup_folder *f, const struct manifest *m, const struct backup_log *l,
                struct backup_piece *p, folder_chunk_fn *fn, void *arg, struct buf *why);
+/* `fn` is called for each backup that folder_commit deletes, unless its manifest has another hard link. */
+typedef void backup_deleted_fn(void *arg, const struct manifest *m);
 /* Makes `m` the current backup and removes the pieces that it does not list. */
-int folder_commit(struct backup_folder *f, const struct manifest *m, struct buf *why);
+int folder_commit(struct backup_folder *f, const struct manifest *m, backup_deleted_fn *fn, void *arg,
+                  struct buf *why);
 
 #endif

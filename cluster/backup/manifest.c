@@ -22,6 +22,7 @@ void manifest_fini(struct manifest *m)
 {
     buf_fini(&m->topology);
     buf_fini(&m->senders);
+    buf_fini(&m->remote);
     mem_free(m->logs);
     mem_free(m->pieces);
     *m = (struct manifest){0};
@@ -115,6 +116,11 @@ bool manifest_is_complete(const struct manifest *m)
 
 /* ---- encoding ---- */
 
+static uint32_t version_of(const struct manifest *m)
+{
+    return m->remote.len != 0 ? 3 : m->senders.len != 0 ? 2 : 1;
+}
+
 static void put_log(const struct manifest *m, const struct backup_log *l, bool sources, struct buf *out)
 {
     buf_put_u8(out, (uint8_t)l->kind);
@@ -136,7 +142,7 @@ static void put_log(const struct manifest *m, const struct backup_log *l, bool s
             buf_put_uvarint(out, p->file);
         }
     }
-    if (m->senders.len != 0)
+    if (version_of(m) >= 2)
         buf_put_lslice(out, manifest_senders(m, l));
 }
 
@@ -145,7 +151,7 @@ void manifest_encode(const struct manifest *m, bool sources, struct buf *out)
     size_t from = out->len;
 
     buf_put_str(out, MAGIC);
-    buf_put_be32(out, m->senders.len != 0 ? MANIFEST_VERSION : 1);
+    buf_put_be32(out, version_of(m));
     buf_put_be32(out, m->level);
     buf_put(out, m->cluster_id, sizeof(m->cluster_id));
     buf_put_be64(out, (uint64_t)m->time_ms);
@@ -154,6 +160,8 @@ void manifest_encode(const struct manifest *m, bool sources, struct buf *out)
     buf_put_uvarint(out, m->log_count);
     for (size_t i = 0; i < m->log_count; i++)
         put_log(m, &m->logs[i], sources, out);
+    if (version_of(m) >= 3)
+        buf_put_lslice(out, buf_slice(&m->remote));
     buf_put_be32(out, crc32c(0, out->data + from, out->len - from));
 }
 
@@ -243,6 +251,8 @@ int manifest_decode(struct slice in, bool sources, struct manifest *ret)
         if (version >= 2)
             manifest_add_senders(ret, reader_lslice(&r));
     }
+    if (version >= 3)
+        buf_put_slice(&ret->remote, reader_lslice(&r));
     return r.bad || reader_left(&r) != 0 ? ERR_CORRUPT : 0;
 }
 

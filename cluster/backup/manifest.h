@@ -1,7 +1,8 @@
 /* Encodes and decodes a backup manifest: the topology, and the pieces (files) of each log. No I/O.
  *
  *    8  "GMBACKUP"
- *    4  version: 1, or 2 with senders (level 6). Later builds read it; a new format gets a new number
+ *    4  version: 1, 2 with senders (level 6), or 3 with remote records (level 15).
+ *       Later builds read it; a new format gets a new number
  *    4  the cluster's feature level, which all embedded formats conform to (rule 10)
  *   16  cluster id
  *    8  time of the backup point, ms since 1970
@@ -10,7 +11,8 @@
  *       uvarint n, n x log, by kind and id:
  *           u8 kind; uvarint id, partition, start, end; uvarint k, k x piece, segments in order:
  *               u8 role; uvarint base, next, bytes; be32 CRC32C; with sources: u8 has_crc, uvarint file
- *           version 2: lslice senders (log/trimmed_outbox_dedup.h)
+ *           from version 2: lslice senders (log/trimmed_outbox_dedup.h)
+ *       version 3: lslice remote records (remote_records.h)
  *    4  CRC32C of all preceding bytes
  *
  * File names are not stored; they are derived from these numbers. */
@@ -19,7 +21,7 @@
 
 #include "log/log.h"
 
-#define MANIFEST_VERSION 2
+#define MANIFEST_VERSION 3
 
 /* These values are stored on disk, like those of enum log_kind. */
 enum piece_role {
@@ -54,7 +56,8 @@ struct manifest {
     uint32_t level, partitions;
     uint8_t cluster_id[16];
     int64_t time_ms;
-    struct buf topology, senders;
+    struct buf topology, senders, remote;
+    const char *location;        /* not stored: the URL, if it was loaded from a bucket */
     struct backup_log *logs;     /* owned */
     struct backup_piece *pieces; /* owned */
     size_t log_count, log_cap, piece_count, piece_cap;

@@ -23,6 +23,13 @@
  *   touch H           keeps the handle alive; it expires after BACKUP_IDLE_MS without use
  *   end H
  *
+ * Once all pieces are stored, any one node runs these for tiered topics (remote_records.h):
+ *
+ *   claim AGE ENTRIES   writes a claim (cluster/bucket/claim.h) for a backup point that is AGE ms old.
+ *                       Reply: lslice bucket, lslice prefix, be64 token
+ *   objects ENTRY       checks that the bucket has that range. Reply: the rows of its objects
+ *   release TOKEN       ends the claim of a backup after the grace period
+ *
  * Replies are binary, not JSON. After any error, gomsgctl takes a new cut and fetches the missing pieces. */
 #ifndef GM_CLUSTER_BACKUP_PROTOCOL_H
 #define GM_CLUSTER_BACKUP_PROTOCOL_H

@@ -20,7 +20,8 @@ struct remote_store {
     int (*list)(struct remote_store *s, struct buf *names, struct buf *why); /* of complete pieces, sorted */
     int (*download)(struct remote_store *s, const struct piece_transfer *t, struct buf *why);
     int (*upload)(struct remote_store *s, const struct piece_transfer *t, struct buf *why);
-    int (*commit)(struct remote_store *s, const struct manifest *m, struct buf *why);
+    int (*commit)(struct remote_store *s, const struct manifest *m, backup_deleted_fn *fn, void *arg,
+                  struct buf *why);
     void (*close)(struct remote_store *s);
 };
 

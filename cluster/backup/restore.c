@@ -9,11 +9,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
+#include <openssl/evp.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/fileio.h"
@@ -185,6 +187,8 @@ static int write_log(struct restore *r, const struct backup_log *l, const char *
         log_set_epoch(r->log, topo_partition_at(&r->state.v, l->partition)->epoch);
         err = write_segments(r, l, l->first + has_state);
     }
+    if (err == 0 && r->from->nodes > 1) /* readers need not wait until the other replicas have started */
+        log_set_replicated(r->log, true, log_end(r->log));
     /* Producer state is rebuilt if markers were purged from the log; see LOG_PRODUCERS_FILE. */
     if (err == 0 && has_state)
         err = r->purged ? read_piece(r, l, &pieces[l->first], add_progress)
@@ -195,6 +199,13 @@ static int write_log(struct restore *r, const struct backup_log *l, const char *
 }
 
 /* ---- all logs in the topology ---- */
+
+static bool is_local(const struct restore *r, uint32_t partition)
+{
+    const struct topo_partition *p = topo_partition_at(&r->state.v, partition);
+
+    return p != NULL && topo_is_replica(p, r->identity.node_id);
+}
 
 static bool visit(struct restore *r, enum log_kind kind, uint64_t id, uint32_t partition,
                   const struct topo_topic *topic, uint32_t index)
@@ -210,7 +221,7 @@ static bool visit(struct restore *r, enum log_kind kind, uint64_t id, uint32_t p
     if (l->partition != partition &&
         (topic == NULL || topic->moves.len == 0)) /* it may have moved just after */
         r->err = ERR_CORRUPT;
-    else if (r->data_dir != NULL)
+    else if (r->data_dir != NULL && is_local(r, partition))
         r->err = write_log(r, l, dir);
     for (size_t i = 0; r->data_dir == NULL && i < l->count && r->err == 0; i++)
         r->err = read_piece(r, l, &m->pieces[l->first + i], add_progress);
@@ -273,6 +284,27 @@ static bool count_queue(const struct topo_queue *q, void *count)
     return true;
 }
 
+/* The cluster id is a hash of the shared text, the backup and the converted topology. Parts that differ in any of
+ * these, for example because of another version of this program, therefore reject each other. */
+static void convert_to_part(struct restore *r)
+{
+    struct restore_part part = {.index = r->from->node - 1, .count = r->from->nodes};
+    uint8_t digest[EVP_MAX_MD_SIZE];
+    struct topo_state trial = {0};
+    struct buf inputs = {0};
+
+    buf_put_lslice(&inputs, r->from->shared_id);
+    manifest_encode(r->from->manifest, false, &inputs);
+    CHECK(topo_state_decode(&trial, buf_slice(&r->from->manifest->topology)) == 0);
+    topo_from_backup_part(&trial, &part, &r->identity);
+    topo_state_encode(&trial.v, &inputs);
+    topo_state_free(&trial);
+    CHECK(EVP_Digest(inputs.data, inputs.len, digest, NULL, EVP_sha256(), NULL) == 1);
+    buf_fini(&inputs);
+    memcpy(part.cluster_id, digest, sizeof(part.cluster_id));
+    topo_from_backup_part(&r->state, &part, &r->identity);
+}
+
 static int read_topology(struct restore *r, struct backup_contents *ret)
 {
     const struct manifest *m = r->from->manifest;
@@ -284,7 +316,10 @@ static int read_topology(struct restore *r, struct backup_contents *ret)
         buf_printf(r->why, "the backup's topology: %s", err_text(err));
         return err;
     }
-    topo_from_backup(&r->state, &r->identity);
+    if (r->from->nodes > 1)
+        convert_to_part(r);
+    else
+        topo_from_backup(&r->state, &r->identity);
     *ret = (struct backup_contents){.topics = r->state.v.topics.count, .users = r->state.v.users.count};
     ret->partitions_option = topo_general_partitions(&r->state.v);
     topo_each_queue(&r->state.v, SLICE_NONE, count_queue, &ret->queues);

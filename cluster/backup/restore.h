@@ -1,4 +1,4 @@
-/* Restores a backup into the data directory of a new cluster's first node. Offline and single-threaded.
+/* Restores a backup into the data directory of a new cluster's node. Offline and single-threaded.
  * Errors are described in `why`. */
 #ifndef GM_CLUSTER_BACKUP_RESTORE_H
 #define GM_CLUSTER_BACKUP_RESTORE_H
@@ -11,6 +11,10 @@ struct restore_source {
     const struct manifest *manifest;
     void (*progress)(void *arg, size_t bytes); /* `bytes` more bytes were read */
     void *arg;
+    /* For a restore onto several nodes: this one's number from 1, their count, and a text that they share and
+     * that no other restore has. With a count of 0, one node gets everything. */
+    unsigned node, nodes;
+    struct slice shared_id;
 };
 
 struct backup_contents {

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/bus/private.h"
+#include "io/tls.h"
 #include "metrics/metrics.h"
 
 static const struct bus_row rows[BUS_TYPES] = {
@@ -179,10 +180,9 @@ int bus_open(const struct bus_options *options, struct bus **ret)
     CHECK(b->slot_count <= SLOTS_MAX);
     for (unsigned shard = 0; shard < bus_shard_count(b); shard++)
         b->workers[BUS_DATA + shard] = workers_get(options->workers, worker_index(options->data) + shard);
-    b->secret = mem_strdup(options->secret != NULL ? options->secret : "");
-    b->former_secret = mem_strdup(options->former_secret != NULL ? options->former_secret : "");
     b->advertise = mem_strdup(options->advertise != NULL ? options->advertise : "");
     mutex_init(&b->lock);
+    bus_set_secrets(b, options->secret != NULL ? options->secret : "", options->former_secret != NULL ? options->former_secret : "");
     list_init(&b->peers);
     list_init(&b->all_links);
     calls_init(b);
@@ -191,8 +191,7 @@ int bus_open(const struct bus_options *options, struct bus **ret)
         b->loop[c] = loopback_new(b, c);
     }
     lo.arg = b;
-    lo.tls = options->tls;
-    lo.tls_use = options->plain_too ? TLS_FOR_NODES_OR_PLAIN : TLS_FOR_NODES;
+    encryption_prepare_listener(b, &lo);
     err = listener_reserve(options->workers, &lo, &b->listener);
     if (err < 0) {
         bus_close(b);
@@ -293,6 +292,8 @@ void bus_set_secrets(struct bus *b, const char *secret, const char *former)
 {
     char *old[2], *now[2] = {mem_strdup(secret), mem_strdup(former)};
 
+    for (unsigned i = 0; i < 2 && b->options.keys[i] != NULL; i++)
+        tls_set_node_secret(b->options.keys[i], now[i]);
     mutex_lock(&b->lock);
     old[0] = b->secret;
     old[1] = b->former_secret;

@@ -8,7 +8,7 @@
  * Each node opens both connections to every peer it knows and uses those it opened for its requests and one-way messages; a reply goes back on the connection the
  * request came on. A lost connection is opened anew at once, then with a short back-off (10 ms to 500 ms).
  *
- * Life of a connection: hello (versions, cluster id or none yet, node id, node uuid, nonce) -> proof (HMAC-SHA256 of cluster.secret over both nonces and both hellos, each way) -> up -> down.
+ * Life of a connection: TLS (encryption.h) -> hello (versions, cluster id or none yet, node id, node uuid, nonce) -> proof (HMAC-SHA256 of cluster.secret over both nonces and both hellos, each way) -> up -> down.
  * Without the proof nothing but hello is read. A peer of another cluster, with a wrong secret, with another total_partitions, with our own uuid, or a second process with the identity of one that is connected (a copied disk), one whose disk knows of fewer starts than the topology (an old copy), or a uuid that is not the one the topology has
  * for its id, is refused with a reason, which both sides write to diag (once in a while) and bus_peer_info tells.
  *
@@ -66,8 +66,9 @@ struct bus_options {
     const char *advertise;        /* where others can dial us, told in the hello; NULL or "": not told */
     const char *secret;           /* borrowed; "" when security.allow_unauthenticated */
     const char *former_secret;    /* borrowed; taken, too, while the secret is being changed; NULL or "": none */
-    struct tls *tls;              /* borrowed; NULL: connections are plain */
-    bool plain_too;               /* with `tls`: plain ones are taken, and dialled where TLS fails */
+    struct tls *keys[2];          /* borrowed, from tls_new_psk; the bus gives them the two secrets; NULL: secrets do not encrypt */
+    struct tls *tls;              /* borrowed; NULL: nodes have no certificates */
+    bool tls_optional;            /* with `tls`: peers may do without a certificate */
     uint8_t node_uuid[16];
     uint32_t total_partitions;
     uint32_t level_min, level_max; /* feature levels this build can work at */
@@ -107,7 +108,7 @@ struct bus_target {
     uint64_t node_epoch;
     const char *seed; /* the HOST:PORT that resolved to `address`, whose host the certificate must name; may be NULL */
 };
-/* For connections that are made from now on; those that are up stay. Any thread. */
+/* For connections that are made from now on; those that are up stay. Any thread but a worker. */
 void bus_set_secrets(struct bus *b, const char *secret, const char *former);
 /* Replaces bus_options.total_partitions in later handshakes. Any thread. */
 #define BUS_ANY_PARTITIONS 0u
@@ -172,13 +173,15 @@ struct bus_peer_info {
 void bus_show_metrics(struct bus *b);
 /* Any thread; returns how many there are, at most max are filled in. */
 unsigned bus_peers(struct bus *b, struct bus_peer_info *ret, unsigned max);
+/* Whether this node has found itself at the address of a target. Any thread. */
+bool bus_is_own_address(struct bus *b, const char *address);
 
 /* One connection that is up, opened by us (requests go there) or by the peer. The first data connection represents all of them, and ours is listed only while all are up. */
 struct bus_link_info {
     uint32_t node_id;
     enum bus_channel channel;
     bool ours;
-    bool tls;
+    bool encrypted, by_certificate;
     int64_t since_wall_ms;
     uint64_t waiting_bytes;   /* what waits to be given to the socket */
     uint64_t allocated_bytes; /* memory for that */

@@ -29,7 +29,7 @@ void bus_handle_tunnels(struct bus *b, bus_tunnel_handler *fn, void *arg)
 
 struct route {
     char address[HELLO_ADDRESS_MAX + 1], tls_address[HELLO_ADDRESS_MAX + 1];
-    bool tls;
+    enum bus_encryption method;
 };
 
 /* A tunnel uses the address and the encryption of a bus connection that is up. */
@@ -44,7 +44,7 @@ static bool find_route(struct bus *b, uint32_t node_id, struct route *ret)
             continue;
         mutex_lock(&l->lock);
         up = l->up;
-        ret->tls = l->up_tls;
+        ret->method = l->up_method;
         memcpy(ret->address, l->reached, sizeof(ret->address));
         memcpy(ret->tls_address, l->reached_as, sizeof(ret->tls_address));
         mutex_unlock(&l->lock);
@@ -189,7 +189,10 @@ struct bus_tunnel_dial *bus_tunnel_dial(struct bus *b, struct worker *w,
     d->options = *options;
     o.address = route.address;
     o.tls_address = route.tls_address;
-    o.tls = route.tls ? b->options.tls : NULL;
+    if (route.method == BUS_BY_SECRET && options->former_secret &&
+        encryption_to_dial(b, BUS_BY_FORMER_SECRET) == BUS_BY_FORMER_SECRET)
+        route.method = BUS_BY_FORMER_SECRET;
+    o.tls = encryption_tls(b, route.method);
     o.arg = d;
     d->connecting = conn_connect(w, &o);
     return d;

@@ -20,7 +20,6 @@
 #include "cluster/bus/private.h"
 #include "cluster/bus/tunnel_header.h"
 #include "io/periodic.h"
-#include "io/protocol_mismatch.h"
 #include "io/resolver.h"
 
 static const struct conn_ops dial_ops[BUS_CHANNELS];
@@ -104,7 +103,7 @@ static enum bus_down down_of(int reason)
 
 static void dial_later(struct link *l, enum bus_down why)
 {
-    bool at_once = l->was_up || l->plain_next || l->retry.failures == 0; /* those after it wait */
+    bool at_once = l->was_up || l->falls_back || l->retry.failures == 0; /* those after it wait */
     uint32_t delay;
 
     if (l->was_up)
@@ -162,7 +161,7 @@ static void link_end(struct link *l, enum bus_down why, const char *reason)
         return;
     }
     l->state = LINK_IDLE;
-    l->rotation += !l->was_up && !l->plain_next && !(l->other_secret && why == BUS_DOWN_CLOSED);
+    l->rotation += !l->was_up && !l->falls_back && !(l->other_secret && why == BUS_DOWN_CLOSED);
     if (l->was_up)
         atomic_fetch_add_explicit(&l->reconnects, 1, memory_order_relaxed);
     dial_later(l, why);
@@ -284,9 +283,11 @@ static void say_hello(struct link *l)
 static void make_proof(struct link *l, bool of_acceptor, uint8_t ret[PROOF_SIZE])
 {
     struct bus *b = l->bus;
+    bool has_key = l->dialled && (l->method == BUS_BY_SECRET || l->method == BUS_BY_FORMER_SECRET);
+    bool former = has_key ? l->method == BUS_BY_FORMER_SECRET : l->former_secret;
 
     mutex_lock(&b->lock);
-    hello_proof(l->former_secret && b->former_secret[0] != '\0' ? b->former_secret : b->secret, of_acceptor, buf_slice(l->dialled ? &l->my_hello : &l->their_hello),
+    hello_proof(former && b->former_secret[0] != '\0' ? b->former_secret : b->secret, of_acceptor, buf_slice(l->dialled ? &l->my_hello : &l->their_hello),
                 buf_slice(l->dialled ? &l->their_hello : &l->my_hello), ret);
     mutex_unlock(&b->lock);
 }
@@ -335,6 +336,8 @@ static enum bus_refusal judge(struct link *l)
 
     if (code == REFUSAL_NONE && is_of_older_cluster(l))
         code = REFUSAL_LEVEL;
+    if (code == REFUSAL_NONE && l->state != LINK_UP && !conn_is_tls(l->conn) && encryption_is_required(l->bus, &l->theirs))
+        code = REFUSAL_SECRET; /* with the same secret, the TLS handshake would have succeeded */
     if (code == REFUSAL_NONE && peers_id_taken(l->bus, &l->theirs))
         code = REFUSAL_DISK;
     if (code == REFUSAL_NONE && peers_knows_newer(l->bus, &l->theirs))
@@ -389,7 +392,7 @@ static void go_up(struct link *l)
     l->doubts = 0;
     mutex_lock(&l->lock);
     l->up = true;
-    l->up_tls = conn_is_tls(l->conn);
+    l->up_method = !conn_is_tls(l->conn) ? BUS_PLAINTEXT : conn_peer_has_certificate(l->conn) ? BUS_BY_CERTIFICATE : BUS_BY_SECRET;
     conn_peer_text(l->conn, l->reached, sizeof(l->reached));
     memcpy(l->reached_as, l->dialled_as, sizeof(l->reached_as));
     l->up_node = l->theirs.node_id;
@@ -650,13 +653,6 @@ static ssize_t input(struct conn *c, const uint8_t *data, size_t len)
     if (l == NULL)
         return (ssize_t)len;
     MAGIC_CHECK(l, LINK_MAGIC);
-    if (GM_UNLIKELY(l->state == LINK_HELLO) && sniff_protocol(data, len) == SNIFF_TLS) {
-        char who[128];
-
-        conn_peer_text(c, who, sizeof(who));
-        say_refused(l, who, "it uses TLS, and cluster.tls is off here", false);
-        return ERR_MALFORMED;
-    }
     link_ref(l);
     /* Asked of the connection: a link that has left it may belong to another worker. */
     while (c->session == l && pos < len) {
@@ -688,18 +684,23 @@ static void writable(struct conn *c)
         flow_continue(l);
 }
 
-/* We dialled with TLS, and no hello came. A node without TLS just hangs up, and so does one that is dying, whose "connection refused" must not be waited
- * for (rule 20, leases): so one hang-up is no refusal. */
-static void tls_came_to_nothing(struct link *l, const char *failure, int reason)
+/* This node dialled with TLS, and no hello came. A node of an older build closes the connection without an alert. So does a process that is ending, whose
+ * "connection refused" must be seen at once (rule 20, leases). One such close is therefore no refusal. */
+static void tls_handshake_failed(struct link *l, const char *failure, int reason)
 {
     enum { HANGUPS_MAX = 3 };
+    enum bus_encryption next = encryption_to_dial(l->bus, l->method + 1);
     char text[200];
 
-    snprintf(text, sizeof(text), "TLS: %s", failure != NULL ? failure : "it disconnects during the handshake; is cluster.tls off there?");
-    if (l->bus->options.plain_too) {
-        if (failure != NULL)
-            DIAG_EVERY(DIAG_WARN, "connecting to a node without TLS", "address=%s reason=\"%s\"", l->dialled_to, text);
-        l->plain_next = true;
+    if (l->method != BUS_BY_CERTIFICATE && failure != NULL)
+        snprintf(text, sizeof(text), "%s, and so must cluster.tls (TLS: %s)", refusal_text(REFUSAL_SECRET), failure);
+    else
+        snprintf(text, sizeof(text), "TLS: %s; is cluster.tls off there?", failure != NULL ? failure : "it disconnects during the handshake");
+    if (next != BUS_ENCRYPTIONS) {
+        if (failure != NULL && l->method == BUS_BY_CERTIFICATE)
+            DIAG_EVERY(DIAG_WARN, "connecting to a node without certificates", "address=%s reason=\"%s\"", l->dialled_to, text);
+        l->method = next;
+        l->falls_back = true;
     } else if (failure != NULL || l->hangups == HANGUPS_MAX) {
         link_end(l, BUS_DOWN_REJECTED, text);
         return;
@@ -718,7 +719,7 @@ static void closed(struct conn *c, int reason)
     c->session = NULL;
     l->conn = NULL;
     if (l->dialled && l->state == LINK_HELLO && conn_is_tls(c))
-        tls_came_to_nothing(l, conn_tls_failure(c), reason);
+        tls_handshake_failed(l, conn_tls_failure(c), reason);
     else
         link_end(l, down_of(reason), "");
 }
@@ -769,7 +770,6 @@ void link_dial(struct link *l)
                                 .user_timeout_ms = l->channel == BUS_CONTROL ? CONTROL_USER_TIMEOUT_MS : DATA_USER_TIMEOUT_MS,
                                 .ops = &dial_ops[l->channel],
                                 .arg = l,
-                                .tls = l->plain_next ? NULL : l->bus->options.tls,
                                 .failed = dial_failed};
 
     CHECK(l->state == LINK_IDLE && l->dialled);
@@ -779,7 +779,10 @@ void link_dial(struct link *l)
     mutex_unlock(&l->lock);
     memcpy(l->dialled_to, address, sizeof(l->dialled_to));
     l->state = LINK_CONNECT;
-    l->plain_next = false;
+    if (!l->falls_back)
+        l->method = encryption_to_dial(l->bus, BUS_BY_CERTIFICATE);
+    l->falls_back = false;
+    o.tls = encryption_tls(l->bus, l->method);
     l->connecting = conn_connect(l->worker, &o);
 }
 

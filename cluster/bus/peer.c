@@ -279,6 +279,20 @@ unsigned bus_peers(struct bus *b, struct bus_peer_info *ret, unsigned max)
     return count;
 }
 
+bool bus_is_own_address(struct bus *b, const char *address)
+{
+    bool own = false;
+
+    mutex_lock(&b->lock);
+    LIST_FOREACH (n, &b->peers) {
+        const struct peer *p = LIST_ENTRY(n, struct peer, node);
+
+        own |= p->self && strcmp(p->target, address) == 0;
+    }
+    mutex_unlock(&b->lock);
+    return own;
+}
+
 /* Whether this is our first data connection to a peer and an additional one is down. Under the bus's lock. */
 static bool lacks_additional(const struct bus *b, const struct link *l)
 {
@@ -303,7 +317,7 @@ unsigned bus_links(struct bus *b, struct bus_link_info *ret, unsigned max)
             continue;
         mutex_lock(&l->lock);
         if (l->up && l->up_node != 0 && !l->additional && !lacks_additional(b, l) && count++ < max)
-            ret[count - 1] = (struct bus_link_info){l->up_node, l->channel, l->dialled, l->up_tls, l->up_wall_ms, l->out_bytes, l->out.cap + l->spare.cap + l->out_bytes - MIN_OF(l->out_bytes, l->out.len)};
+            ret[count - 1] = (struct bus_link_info){l->up_node, l->channel, l->dialled, l->up_method != BUS_PLAINTEXT, l->up_method == BUS_BY_CERTIFICATE, l->up_wall_ms, l->out_bytes, l->out.cap + l->spare.cap + l->out_bytes - MIN_OF(l->out_bytes, l->out.len)};
         mutex_unlock(&l->lock);
     }
     mutex_unlock(&b->lock);

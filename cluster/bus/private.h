@@ -20,6 +20,7 @@
 #include "base/mutex.h"
 #include "cluster/bus/bus.h"
 #include "cluster/bus/client_tunnel.h"
+#include "cluster/bus/encryption.h"
 #include "cluster/bus/interim_reply.h"
 #include "cluster/bus/shards.h"
 #include "cluster/bus/wire.h"
@@ -196,9 +197,10 @@ struct link {
     unsigned requests_free_count;
     bool former_secret; /* proofs go by that one */
     bool other_secret;  /* dialled: refused by one of two secrets, so the other is tried at once */
-    bool plain_next;    /* dialled: TLS came to nothing, so the next attempt alone is without it */
+    enum bus_encryption method; /* dialled: of the current attempt */
+    bool falls_back;    /* dialled: a TLS handshake failed, and `method` is already that of the next attempt */
     uint8_t hangups;    /* dialled: TLS handshakes in a row that the peer ended without a word */
-    bool up_tls;        /* under lock: the connection that is up has TLS */
+    enum bus_encryption up_method; /* under lock: of the connection that is up; BUS_BY_SECRET for either secret */
     char dial_address[HELLO_ADDRESS_MAX + 1];
     char dial_seed[HELLO_ADDRESS_MAX + 1];       /* bus_target.seed */
     uint8_t expected_uuid[16];                   /* bus_target.uuid */

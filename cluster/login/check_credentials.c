@@ -2,6 +2,7 @@
 #include <openssl/crypto.h>
 
 #include "cluster/login/private.h"
+#include "cluster/topology/acl/passwords.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/upgrade.h"
 
@@ -12,6 +13,11 @@ enum { PASSWORD_MAX = 4096 }; /* longest password checked against verifiers set 
 static const char guest_advice[] = "guest is for clients on the server's machine; " MAKE_A_USER;
 static const char default_advice[] =
     "the user default has no password, so it is for clients on the server's machine; " MAKE_A_USER;
+
+bool login_guest_has_own_password(const struct topology *v)
+{
+    return v != NULL && topo_user_has_own_password(topo_user_find(v, SLICE_LIT("guest")));
+}
 
 static bool next_verifier(struct reader *r, struct scram_verifier *ret, bool *ret_given)
 {
@@ -107,11 +113,14 @@ static const char *check_named(const struct topology *v, const struct login_cred
     if (is_anonymous(u, c)) {
         ret->state = LOGIN_SKIPPED;
         if (!c->admits_anonymous)
-            ret->advice = default_advice;
+            ret->advice = c->lost_loopback_trust ? LOGIN_LOOPBACK_ADVICE : default_advice;
         return ret->advice;
     }
-    if (!c->admits_guest && slice_eq(c->user, SLICE_LIT("guest")))
-        ret->advice = guest_advice;
+    if (!c->admits_guest && slice_eq(c->user, SLICE_LIT("guest"))) {
+        ret->advice = c->lost_loopback_trust ? LOGIN_LOOPBACK_ADVICE : guest_advice;
+        if (c->lost_loopback_trust)
+            return ret->advice;
+    }
     if (u == NULL && c->proof == LOGIN_BY_CERTIFICATE && v != NULL && topo_user_may_be_deleted(v, c->user))
         return "there is no such user, and its ACLs may be those of a user deleted before an upgrade: delete "
                "and create them again";
@@ -126,6 +135,8 @@ static const char *check_named(const struct topology *v, const struct login_cred
         return check_scram(u, c->scram, login_password_is_for_plain(u, c), &ret->verifier);
     if (c->matched != NULL && still_has(u, c->matched))
         return NULL;
+    if (!c->redis && topo_user_has_rule(u, SLICE_LIT("nopass")) && !topo_user_password_ok(u, c->secret))
+        return "nopass applies only to Redis: give the user a password";
     return topo_login(v, c->user, c->secret, c->admits_guest);
 }
 

@@ -31,7 +31,7 @@ static bool is_shared(const struct topology *v, const struct topo_user *u)
 {
     return !u->confined && !slice_eq(u->name, SLICE_LIT("guest")) &&
            !slice_eq(u->name, ACCESS_REDIS_ANONYMOUS) &&
-           (u->rules.len == 0 || topo_tags_administer(u->tags) || has_vhost(v, u->name));
+           (user_has_initial_rights(u) || topo_tags_administer(u->tags) || has_vhost(v, u->name));
 }
 
 bool login_user_belongs(const struct topology *v, struct slice name, enum rule_face face)

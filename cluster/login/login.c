@@ -66,13 +66,23 @@ static bool speaks_redis(const struct login *l)
 
 static bool is_on_loopback(const struct login *l)
 {
-    return conn_peer_is_loopback(l->conn) && !LOGIN_SETTING(l->all, distrust_loopback);
+    return conn_peer_is_loopback(l->conn) && LOGIN_SETTING(l->all, loopback) != LOOPBACK_IS_REMOTE;
+}
+
+static bool may_be_trusted(const struct login *l)
+{
+    return is_on_loopback(l) && l->policy->trust_loopback != LISTENER_FALSE;
 }
 
 bool login_is_local(const struct login *l)
 {
     return l->conn->ops->protocol == CONN_CTL || LOGIN_SETTING(l->all, development) ||
-           (is_on_loopback(l) && l->policy->trust_loopback != LISTENER_FALSE);
+           (may_be_trusted(l) && loopback_is_trusted(LOGIN_SETTING(l->all, loopback), l->policy));
+}
+
+bool login_lost_loopback_trust(const struct login *l)
+{
+    return may_be_trusted(l) && !login_is_local(l);
 }
 
 static bool all_protocols_open(const struct login *l)
@@ -111,7 +121,8 @@ bool login_excludes_redis(const struct login *l)
 
 static bool admits_guest(const struct login *l)
 {
-    return login_is_local(l) || (l->conn->ops->protocol == CONN_AMQP && LOGIN_SETTING(l->all, open_guest));
+    return login_is_local(l) || (l->conn->ops->protocol == CONN_AMQP && LOGIN_SETTING(l->all, open_guest)) ||
+           (may_be_trusted(l) && login_guest_has_own_password(view_of(l)));
 }
 
 static void describe_client(const struct login *l, struct login_creds *c)
@@ -122,6 +133,7 @@ static void describe_client(const struct login *l, struct login_creds *c)
                                                      : FACE_RABBITMQ;
     c->on_loopback = login_is_local(l) || is_on_loopback(l);
     c->admits_guest = admits_guest(l);
+    c->lost_loopback_trust = login_lost_loopback_trust(l);
 }
 
 static void report(const struct login *l, const char *mechanism, struct slice user, const char *why)
@@ -310,21 +322,26 @@ static void end_login(struct login *l, const char *why)
     l->end(l, why);
 }
 
+/* Ends a login that needed trust in local clients, or another setting that no longer holds. */
+static void end_if_not_admitted(struct login *l)
+{
+    if (l->state == LOGIN_VERIFIED && slice_eq(l->user, SLICE_LIT("guest")) && !admits_guest(l))
+        end_login(l, "guest needs security.trust_loopback");
+    else if (l->state == LOGIN_SKIPPED && !auth_optional(l))
+        end_login(l, "authentication is now required");
+}
+
 void login_tick(struct login *l, uint64_t now_us)
 {
     uint64_t timeout_us = LOGIN_SETTING(l->all, timeout_ms) * UINT64_C(1000);
 
-    if (l->state == LOGIN_VERIFIED) {
-        if (slice_eq(l->user, SLICE_LIT("guest")) && !admits_guest(l))
-            end_login(l, "guest needs security.trust_loopback");
-    } else if (!auth_optional(l)) {
-        if (l->state == LOGIN_SKIPPED)
-            end_login(l, "authentication is now required");
-        else if (timeout_us != 0 && !is_exempt(l) && now_us > l->since_us + timeout_us)
-            end_login(l, "no login within security.login_timeout");
-        else if (conn_output_pending(l->conn) > UNREAD_MAX)
-            end_login(l, "it has not logged in and does not read responses");
-    }
+    end_if_not_admitted(l);
+    if (l->state != LOGIN_PENDING || auth_optional(l))
+        return;
+    if (timeout_us != 0 && !is_exempt(l) && now_us > l->since_us + timeout_us)
+        end_login(l, "no login within security.login_timeout");
+    else if (conn_output_pending(l->conn) > UNREAD_MAX)
+        end_login(l, "it has not logged in and does not read responses");
 }
 
 static uint64_t credentials_of(const struct login *l)
@@ -345,6 +362,12 @@ static bool user_was_replaced(struct login *l)
     return l->credentials != before && l->credentials != 0 && topo_is_standby(view_of(l));
 }
 
+void login_end_if_user(struct login *l, struct slice deleted)
+{
+    if (l->state == LOGIN_VERIFIED && l->scoped.len == 0 && slice_eq(l->user, deleted))
+        end_login(l, "the user was deleted");
+}
+
 void login_recheck(struct login *l)
 {
     if (l->scoped.len != 0) {
@@ -360,14 +383,15 @@ void login_recheck(struct login *l)
             end_login(l, "a user with the certificate's name was created");
         return;
     }
-    /* A Redis client admitted as "default" without a password needs no user record. */
+    /* A Redis client admitted as "default" without a password needs no user record, and can still log in. */
     if (speaks_redis(l) && l->state == LOGIN_SKIPPED)
         return;
+    end_if_not_admitted(l);
     if (l->user.len == 0 || topo_user_barred(view_of(l), l->user, true) == NULL)
         return;
     if (topo_user_find(view_of(l), l->user) == NULL)
         end_login(l, "the user was deleted");
-    else if (!speaks_redis(l)) /* Redis' "off" is for new connections only */
+    else if (!speaks_redis(l)) /* Redis sessions decide themselves (protocols/resp/acl/acl.c) */
         end_login(l, "the user was disabled");
 }
 
@@ -403,7 +427,9 @@ bool login_skip(struct login *l)
 void login_missing(struct login *l)
 {
     report(l, "none", SLICE_NONE,
-           "the client did not log in: give it a user (gomsgctl user add NAME) and SASL, or a certificate");
+           login_lost_loopback_trust(l) ? "the client did not log in with SASL: " LOGIN_LOOPBACK_ADVICE
+                                        : "the client did not log in: give it a user (gomsgctl user add "
+                                          "NAME) and SASL, or a certificate");
 }
 
 /* ---- attempts ---- */

@@ -24,9 +24,26 @@ struct logins;
 
 enum { LOGIN_PRINCIPAL_MAX = 16384 };
 
+/* security.trust_loopback, with `auto` resolved. */
+enum loopback_trust {
+    LOOPBACK_TRUSTED,
+    LOOPBACK_NEEDS_LOGIN, /* a listener may still trust it, and users that are limited to it may log in */
+    LOOPBACK_IS_REMOTE,
+};
+static inline bool loopback_is_trusted(enum loopback_trust t, const struct listener_policy *p)
+{
+    return t == LOOPBACK_TRUSTED || (t == LOOPBACK_NEEDS_LOGIN && p->trust_loopback == LISTENER_TRUE);
+}
+
+/* What to tell a local client that has no login. */
+#define LOGIN_LOOPBACK_ADVICE                                                                                \
+    "local clients must log in too once a user has a password; gomsgctl user create NAME creates a user to " \
+    "log in as, and security.trust_loopback: true admits all local clients"
+
 /* The security.* options. A zeroed struct means the defaults, without limits. */
 struct login_settings {
-    bool allow_unauthenticated, distrust_loopback;
+    enum loopback_trust loopback;
+    bool allow_unauthenticated;
     bool open_redis, open_kafka, open_metrics; /* security.open_protocols */
     bool open_guest;                           /* on AMQP and HTTP */
     bool development;                          /* every connection counts as local */
@@ -48,6 +65,8 @@ void logins_set_tokens(struct logins *all, struct token_keys *keys, const struct
 /* Makes each worker recheck its logins before it handles later mail from this thread. The workers must be
  * running. */
 void logins_users_changed(struct logins *all);
+/* The same, but ends the logins of this user, which a recheck would miss if the name has been reused. */
+void logins_user_deleted(struct logins *all, struct slice user);
 
 enum login_verdict {
     LOGIN_OK,
@@ -69,6 +88,7 @@ struct login_identity {
     uint8_t principal[LOGIN_PRINCIPAL_MAX]; /* cluster/topology/acl/principal.h */
     size_t principal_len;
     enum topo_rights rights;
+    const char *advice; /* after a refusal: text for the client, or NULL */
 };
 enum login_verdict logins_verify(struct logins *all, const char *peer, bool from_loopback, struct slice user,
                                  struct slice password, struct login_identity *ret);
@@ -121,6 +141,8 @@ void login_tick(struct login *l, uint64_t now_us);
 
 /* Whether the client is on this machine and local clients are trusted. */
 bool login_is_local(const struct login *l);
+/* Whether the client would be trusted if no user had a password. */
+bool login_lost_loopback_trust(const struct login *l);
 /* Whether only security.open_protocols admits the client, which must then not reach other protocols. */
 bool login_is_for_one_protocol(const struct login *l);
 /* Whether Kafka is not open, and the client is admitted only to the protocol of its connection. */

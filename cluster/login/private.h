@@ -79,6 +79,7 @@ const char *logins_check_token(struct logins *all, struct slice token, struct bu
                                int64_t *ret_expires_ms);
 
 /* ---- login.c ---- */
+void login_end_if_user(struct login *l, struct slice deleted);
 void login_recheck(struct login *l); /* users have changed */
 
 /* ---- check_credentials.c: never blocks ---- */
@@ -96,6 +97,7 @@ struct login_creds {
     enum rule_face face;                 /* of the protocol; HTTP is RabbitMQ's */
     bool on_loopback;                    /* even if the listener does not trust such clients */
     bool admits_guest, admits_anonymous; /* on this protocol, from this address */
+    bool lost_loopback_trust;            /* login_lost_loopback_trust */
     bool token_ignores_name;             /* as in RabbitMQ */
     bool redis;                          /* the user "default" exists without a record */
 };
@@ -110,6 +112,8 @@ struct login_result {
     struct scram_verifier verifier; /* SCRAM: the matching verifier */
 };
 
+/* Such a password is a real login, which guest may still use from loopback. `v` may be NULL. */
+bool login_guest_has_own_password(const struct topology *v);
 /* v NULL: there are no users. */
 void login_check(struct logins *all, const struct topology *v, const struct login_creds *c,
                  struct login_result *ret);

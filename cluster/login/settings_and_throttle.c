@@ -49,7 +49,7 @@ void logins_set(struct logins *all, const struct login_settings *settings)
 {
 #define TAKE(field) __atomic_store_n(&all->settings.field, settings->field, __ATOMIC_RELAXED)
     TAKE(allow_unauthenticated);
-    TAKE(distrust_loopback);
+    TAKE(loopback);
     TAKE(open_redis);
     TAKE(open_kafka);
     TAKE(open_metrics);
@@ -197,25 +197,44 @@ void logins_leave(struct logins *all, struct login_user *u)
 struct users_mail {
     struct mail mail;
     struct logins *all;
+    size_t deleted_len; /* 0: recheck all logins */
+    uint8_t deleted[];
 };
 
 static void on_users_changed(struct worker *w, struct mail *mail)
 {
-    struct users_mail *users_mail = CONTAINER_OF(mail, struct users_mail, mail);
+    struct users_mail *m = CONTAINER_OF(mail, struct users_mail, mail);
 
-    LIST_FOREACH (n, &users_mail->all->of_worker[worker_index(w)])
-        login_recheck(LIST_ENTRY(n, struct login, node));
-    mem_free(users_mail);
+    LIST_FOREACH (n, &m->all->of_worker[worker_index(w)]) {
+        struct login *l = LIST_ENTRY(n, struct login, node);
+
+        if (m->deleted_len == 0)
+            login_recheck(l);
+        else
+            login_end_if_user(l, slice_of(m->deleted, m->deleted_len));
+    }
+    mem_free(m);
+}
+
+static void post_to_workers(struct logins *all, struct slice deleted)
+{
+    for (unsigned i = 0; i < workers_client_count(all->workers); i++) {
+        struct users_mail *m = mem_alloc(sizeof(*m) + deleted.len);
+
+        *m = (struct users_mail){.mail.deliver = on_users_changed, .all = all, .deleted_len = deleted.len};
+        memcpy(m->deleted, deleted.data, deleted.len);
+        worker_post(workers_get(all->workers, i), &m->mail);
+    }
 }
 
 void logins_users_changed(struct logins *all)
 {
-    for (unsigned i = 0; i < workers_client_count(all->workers); i++) {
-        struct users_mail *users_mail = mem_alloc(sizeof(*users_mail));
+    post_to_workers(all, SLICE_LIT(""));
+}
 
-        *users_mail = (struct users_mail){.mail.deliver = on_users_changed, .all = all};
-        worker_post(workers_get(all->workers, i), &users_mail->mail);
-    }
+void logins_user_deleted(struct logins *all, struct slice user)
+{
+    post_to_workers(all, user);
 }
 
 /* ---- requests with their own credentials ---- */
@@ -228,6 +247,7 @@ static const char *check_pinned(struct logins *all, const struct login_creds *c,
     struct login_result found;
 
     login_check(all, v, c, &found);
+    ret->advice = c->lost_loopback_trust ? found.advice : NULL;
     if (found.why == NULL) {
         struct slice principal = found.scoped.len != 0 ? buf_slice(&found.scoped) : slice_str(found.user);
         struct topo_user space;
@@ -244,6 +264,14 @@ static const char *check_pinned(struct logins *all, const struct login_creds *c,
     return found.why;
 }
 
+static bool guest_has_own_password(struct logins *all)
+{
+    bool has = login_guest_has_own_password(topology_pin(all->topology));
+
+    topology_unpin(all->topology);
+    return has;
+}
+
 /* Unlike `from_loopback`, this also holds on a listener that does not trust such clients. */
 static bool has_loopback_address(const char *peer)
 {
@@ -258,15 +286,19 @@ enum login_verdict logins_verify(struct logins *all, const char *peer, bool from
     struct login_event e = {.protocol = "http", .peer = peer, .mechanism = "basic", .user = user};
     struct login_source from = logins_source(peer, user);
     struct login_given given;
-    bool local = from_loopback && !LOGIN_SETTING(all, distrust_loopback);
+    enum loopback_trust trust = LOGIN_SETTING(all, loopback);
+    bool local = from_loopback && loopback_is_trusted(trust, &all->policies.http);
 
+    ret->advice = NULL;
     c.policy = &all->policies.http;
     c.face = FACE_RABBITMQ;
-    c.on_loopback = local || (has_loopback_address(peer) && !LOGIN_SETTING(all, distrust_loopback));
+    c.on_loopback = local || (has_loopback_address(peer) && trust != LOOPBACK_IS_REMOTE);
+    c.lost_loopback_trust = from_loopback && !local && trust != LOOPBACK_IS_REMOTE;
     c.token_ignores_name = true;
     if (user.len == 0 && logins_is_token(all, password))
         e.mechanism = "bearer";
-    c.admits_guest = local || LOGIN_SETTING(all, open_guest);
+    c.admits_guest =
+        local || LOGIN_SETTING(all, open_guest) || (c.lost_loopback_trust && guest_has_own_password(all));
     c.admits_anonymous = local || LOGIN_SETTING(all, allow_unauthenticated);
     if (user.data == NULL) /* clients first send no credentials, to get the challenge */
         return LOGIN_REFUSED;
@@ -297,7 +329,7 @@ enum login_verdict logins_check(struct logins *all, const char *peer, bool from_
     struct login_identity proved = {.rights = TOPO_MONITORS};
     enum login_verdict verdict = LOGIN_OK;
 
-    if (!(from_loopback && !LOGIN_SETTING(all, distrust_loopback)) &&
+    if (!(from_loopback && loopback_is_trusted(LOGIN_SETTING(all, loopback), &all->policies.http)) &&
         !LOGIN_SETTING(all, allow_unauthenticated) &&
         (ignore_open_metrics || !LOGIN_SETTING(all, open_metrics)))
         verdict = logins_verify(all, peer, from_loopback, user, password, &proved);

@@ -203,6 +203,8 @@ void controller_handle_heartbeat(void *arg, const struct bus_peer *from, struct 
     struct waiting *w;
     int err = heartbeat_get(payload, &h);
 
+    if (err == 0 && h.is_last && h.node_id == from->node_id)
+        topology_note_stopping(m->o.topology, h.node_id, h.node_epoch);
     if (err == 0 && (m->stopping || !m->leading))
         err = ERR_NOT_LEADER;
     if (err == 0 && h.node_id != from->node_id)

@@ -385,6 +385,7 @@ void member_take_timing(struct member *m)
     m->timing = t;
     lease_ms = now < m->former_until_us ? MAX_OF(t.lease_ms, m->former_lease_ms) : t.lease_ms;
     m->plan.first_fence_ms = lease_ms + lease_ms / 5; /* clock rates within 20 % (rule 20) */
+    topology_set_lease_wait(m->o.topology, m->plan.first_fence_ms);
     m->plan.failure_timeout_ms = MAX_OF(t.failure_timeout_ms, m->plan.first_fence_ms);
     m->plan.replace_after_ms = t.replace_after_ms != 0 ? t.replace_after_ms : plan_defaults.replace_after_ms;
     if (t.lease_ms != previous_lease_ms)
@@ -440,8 +441,37 @@ static void serve_here(struct member *m)
     start_heartbeats(m);
 }
 
+static bool send_last_beat(const struct topo_node *n, void *member)
+{
+    struct member *m = member;
+    struct bus_call call = {.worker = m->o.control, .done = answered};
+    struct buf payload = {0};
+    struct heartbeat h;
+
+    if (n->id == topology_node_id(m->o.topology))
+        return true;
+    fill(m, &h);
+    h.is_last = true;
+    heartbeat_put(&payload, &h);
+    bus_call(m->o.bus, n->id, BUS_HEARTBEAT, buf_slice(&payload), m->timing.lease_ms, &call);
+    bus_call_cancel(&call); /* the answer does not matter */
+    buf_fini(&payload);
+    return true;
+}
+
+/* Spares metadata changes the wait for the rest of this node's lease (rule 17, metadata). All nodes are told,
+ * because a new controller may not be known yet. */
+static void announce_stop(struct member *m)
+{
+    if (m->o.bus == NULL || !m->serving || m->alone || m->stopping)
+        return;
+    partitions_end_serving(m->o.partitions);
+    topo_each_node(topology_view(m->o.topology), send_last_beat, m);
+}
+
 static void stop_here(struct member *m)
 {
+    announce_stop(m);
     if (m->leading)
         controller_end(m);
     m->leading = false;

@@ -16,7 +16,7 @@ void heartbeat_put(struct buf *b, const struct heartbeat *h)
     buf_put_uvarint(b, h->refuse_count);
     for (unsigned i = 0; i < h->refuse_count; i++)
         buf_put_uvarint(b, h->refuses[i]);
-    buf_put_u8(b, (uint8_t)(h->condition.disk_full | h->condition.lost_manifest << 1));
+    buf_put_u8(b, (uint8_t)(h->condition.disk_full | h->condition.lost_manifest << 1 | h->is_last << 2));
     buf_put_uvarint(b, h->condition.unapplied);
     buf_put_uvarint(b, h->condition.disk_free);
     if (h->load_report.len != 0)
@@ -51,6 +51,7 @@ int heartbeat_get(struct slice in, struct heartbeat *ret)
     flags = reader_u8(&r); /* unknown bits are ignored */
     ret->condition.disk_full = flags & 1;
     ret->condition.lost_manifest = flags >> 1 & 1;
+    ret->is_last = flags >> 2 & 1;
     ret->condition.unapplied = reader_uvarint(&r);
     ret->condition.disk_free = reader_uvarint(&r);
     ret->load_report = reader_left(&r) != 0 ? reader_lslice(&r) : SLICE_NONE;

@@ -25,6 +25,7 @@ struct heartbeat {
     uint32_t refuses[REFUSED_MAX];
     struct member_condition condition;
     struct slice load_report; /* borrowed */
+    bool is_last;             /* the node stops, and no longer serves or trusts its view */
 };
 void heartbeat_put(struct buf *b, const struct heartbeat *h);
 int heartbeat_get(struct slice in, struct heartbeat *ret);

@@ -36,7 +36,7 @@ static int take_entries(struct raft *r, uint64_t prev, const struct raft_entry *
     if (i == n)
         return 0;
     if (prev + 1 + i <= entries_last(&r->log)) {
-        if (prev + 1 + i <= r->commit)
+        if (prev + 1 + i <= MAX_OF(r->commit, r->o.floor))
             return raft_contradiction(r);
         raft_drop_from(r, prev + 1 + i);
     }

@@ -261,6 +261,7 @@ struct raft_options {
     struct raft_node self;
     uint64_t seed;
     uint64_t now_us;
+    uint64_t floor; /* an index that an earlier run knew to be committed; no leader may replace entries up to it */
     /* 0 means the default */
     uint64_t election_timeout_us; /* 300 ms; randomised up to twice that */
     uint64_t heartbeat_us;        /* 30 ms */

@@ -45,8 +45,8 @@ int raft_log_load(const char *dir, struct raft_log **ret, struct raft_log_loaded
  * leader has filled it. May be cut short by a crash anywhere. ERR_CORRUPT: the vote is damaged, so that nobody knows in which terms this node made promises; nothing was changed. */
 int raft_log_give_up(const char *dir);
 /* After ERR_CORRUPT: makes a damaged or missing vote again if the log is whole and names `self` as its group's only member, who has promised nothing to anybody.
- * ERR_EXISTS: the vote is sound. ERR_MISMATCH: there may be others. */
-int raft_log_remake_vote(const char *dir, const struct raft_node *self);
+ * ERR_EXISTS: the vote is sound. ERR_MISMATCH: there may be others, also if the log ends below `floor`, an index that it once had. */
+int raft_log_remake_vote(const char *dir, const struct raft_node *self, uint64_t floor);
 /* Whether dir has a vote or a log, as it does from its first opening on. */
 bool raft_log_exists(const char *dir);
 /* Whether the latest configuration has one member. *ret_term: of the entry since which that is so; 0 when the snapshot has it. */

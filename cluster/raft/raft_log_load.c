@@ -517,7 +517,7 @@ static int check_alone(struct raft_log *l, struct raft_log_loaded *in, const str
     return sole.id == self->id && memcmp(sole.uuid, self->uuid, 16) == 0 ? 0 : ERR_MISMATCH;
 }
 
-int raft_log_remake_vote(const char *dir, const struct raft_node *self)
+int raft_log_remake_vote(const char *dir, const struct raft_node *self, uint64_t floor)
 {
     struct raft_log *l = log_new(dir);
     struct raft_log_loaded in = {0};
@@ -526,7 +526,7 @@ int raft_log_remake_vote(const char *dir, const struct raft_node *self)
     if (err == 0)
         err = ERR_EXISTS;
     else if (err == ERR_CORRUPT && (err = check_alone(l, &in, self)) == 0)
-        err = raft_vote_remake(l, l->last_term, self);
+        err = raft_log_last(l) < floor ? ERR_MISMATCH : raft_vote_remake(l, l->last_term, self);
     raft_log_loaded_fini(&in);
     raft_log_close(l);
     return err;

@@ -27,6 +27,9 @@
 #define FOLLOW_BYTES (1u << 20)   /* a queue's log grown by this is followed (queue_follow); one of this size is, once, though it does not grow */
 #define FOLLOW_AGAIN_US 1000000   /* for a checkpoint of this queue that says enough to follow its leader's start */
 #define FOLLOW_KEPT_US 60000000   /* what is kept of a partition's queues is let go when they rest */
+#define SINGLE_REPORT_BYTES (16u << 10)
+#define SINGLE_REPORT_AFTER 4     /* appends in a row for which an fsync was requested */
+#define PROMPT_REPORTS_US 5000000 /* after the last sign that a client waits for something other than an fsync */
 #define UNKNOWN_EPOCH INT32_MAX   /* a leader counts a position with it only at its own start */
 
 static void fetched(struct bus_call *c, int err, struct slice payload);
@@ -303,6 +306,8 @@ static void fetcher_kick(struct fetcher *f)
         else
             idle = &f->calls[i];
     }
+    if (f->awaits_fsync && !f->urgent)
+        return;
     /* A session begins with one request; what overtakes needs its id. */
     if (idle == NULL || list_empty(&f->followed) || (under_way != 0 && (!f->urgent || f->session == 0)))
         return;
@@ -310,7 +315,7 @@ static void fetcher_kick(struct fetcher *f)
         replication_arm_soon(r);
         return;
     }
-    f->urgent = f->report_due = f->pipelined = false;
+    f->urgent = f->report_due = f->pipelined = f->awaits_fsync = false;
     more = false;
     f->requests++;
     idle->number = f->requests;
@@ -563,8 +568,37 @@ static bool is_taking_interim(const struct rpart *part)
     return part->following != NULL && part->following->taking_interim;
 }
 
-static void report_appended(struct rlog *l)
+/* Before records are appended. A record can overtake the fsync request of its commit, so only the earlier
+ * records show that this log is written at a weaker ack level. */
+static void note_prompt_clients(struct fetcher *f, struct rlog *l)
 {
+    if (l->fsync_to < log_end(l->log) || (l->key.kind == LOG_MAIN && applied_offset_is_urgent(l->part)))
+        f->prompt_until_us = replication_now_us() + PROMPT_REPORTS_US;
+}
+
+/* A few records that the leader wants fsynced are reported once, after the fsync. The session gets no records
+ * meanwhile, so this is not for a backlog, for a replica with readers, or while other writes commit without an fsync. */
+static bool reports_after_fsync(struct rlog *l, size_t bytes)
+{
+    struct fetcher *f = l->part->following;
+
+    if (f == NULL || !f->taking)
+        return false;
+    if (l->fsync_to <= log_durable(l->log))
+        f->synced_appends = 0;
+    else if (f->synced_appends < SINGLE_REPORT_AFTER)
+        f->synced_appends++;
+    return bytes <= SINGLE_REPORT_BYTES && f->synced_appends == SINGLE_REPORT_AFTER &&
+           replication_now_us() >= f->prompt_until_us;
+}
+
+static void report_appended(struct rlog *l, size_t bytes)
+{
+    if (reports_after_fsync(l, bytes)) {
+        fetcher_report(l, false);
+        l->part->following->awaits_fsync = l->part->following->report_due;
+        return;
+    }
     if (l->key.kind != LOG_MAIN || !is_taking_interim(l->part)) {
         fetcher_report(l, true);
         return;
@@ -589,7 +623,7 @@ void follower_appended(struct rlog *l, int err, size_t bytes)
     if (err == 0) {
         resync_if_needed(l); /* before the position tells that the writes are here */
         metrics_add(METRIC_REPLICA_FETCHED_BYTES, bytes);
-        report_appended(l);
+        report_appended(l, bytes);
         synced_offset_follow(l);
         synced_appended(l);
         if (bytes > LONG_BYTES)
@@ -770,6 +804,7 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
     switch (a->status) {
     case FETCH_DATA:
     case FETCH_LONG:
+        note_prompt_clients(f, l);
         follower_take_batches(l, f->peer->node_id, a);
         l->pipelined &= f->taking_interim;
         break;

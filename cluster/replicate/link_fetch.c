@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
 #include "log/topic_compaction.h"
+#include "log/trimmed_producers.h"
 #include "metrics/metrics.h"
 
 enum { POLL_US = 100000, RETRY_US = 200000, FIRST_FETCH_BYTES = 16 << 10 };
@@ -265,6 +266,7 @@ static void send_if_due(struct link_log *k, uint64_t now)
     topo_cluster_link(topology_view(l->part->r->o.topology), &link);
     buf_put_uvarint(&request, link.history);
     buf_put_u8(&request, position.end != 0 || link.point_ms != 0); /* the first copy begins at the start */
+    buf_put_uvarint(&request, (uint64_t)MIN_OF(log_producers_end(l->log), log_start(l->log)));
     k->fetch = mem_alloc(sizeof(*k->fetch));
     *k->fetch = (struct link_fetch){
         .call.done = on_response, .owner = k, .from = position.end, .point = k->wanted_point};

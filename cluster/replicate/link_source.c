@@ -3,15 +3,18 @@
  *
  *   request     log key | be32 the standby's node | u8 bus type | the payload of that type (codec.h)
  *   LOG_READ    request: a position | u max bytes | optional: u the standby's history | u8 wants trimmed records
+ *                        | optional: u the offset below which it has the state of trimmed producers
  *               response: a log, as in FETCH | be32 log_purges | u log_cleaned
  *               ERR_INELIGIBLE: its queue or topic was deleted. ERR_MISMATCH: this cluster was rolled back */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/topology/topic_move.h"
+#include "log/span_load.h"
 #include "log/retention_hold.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
+#include "log/trimmed_producers.h"
 #include "partition/cache_mode.h"
 
 struct link_read {
@@ -23,6 +26,7 @@ struct link_read {
     size_t max_bytes;
     struct log_span span;
     uint64_t history;
+    int64_t producers_end;
     bool wants_trimmed, prefetched;
 };
 
@@ -60,10 +64,8 @@ static int find_led_log(struct repl_shard *r, const struct log_key *key, struct 
 static void prefetch(struct bg_job *job)
 {
     struct link_read *read = CONTAINER_OF(job, struct link_read, job);
-    struct buf unused = {0};
 
-    (void)log_span_copy(&read->span, &unused); /* an error shows in the real read */
-    buf_fini(&unused);
+    log_span_load(&read->span);
     log_span_release(&read->span);
 }
 
@@ -144,11 +146,13 @@ static int read_continuation(struct link_read *read, struct rlog *l, struct fetc
     return err == 0 && !continues_below_start(l, &from, bytes) ? ERR_OFFSET_RANGE : err;
 }
 
-static void put_response(struct rlog *l, struct fetch_log *a, uint32_t purges, struct buf *out)
+static void put_response(const struct link_read *read, struct rlog *l, struct fetch_log *a, uint32_t purges,
+                         struct buf *out)
 {
     struct buf senders = {0};
 
     log_senders_put(l->log, a->start, &senders);
+    log_producers_put(l->log, read->producers_end, a->start, &senders);
     a->senders = buf_slice(&senders);
     fetch_log_put(out, a);
     if (a->status == FETCH_DATA)
@@ -185,7 +189,7 @@ static int read_log(struct link_read *read, struct rlog *l, struct buf *out)
         err = ERR_AGAIN;
     a.data = buf_slice(&bytes);
     if (err == 0)
-        put_response(l, &a, purges, out);
+        put_response(read, l, &a, purges, out);
     buf_fini(&bytes);
     return err;
 }
@@ -225,6 +229,8 @@ static void handle_read(struct repl_shard *r, uint32_t node, struct bus_request 
         read.history = reader_uvarint(&in);
         read.wants_trimmed = reader_u8(&in) != 0 && read.from.key.kind == LOG_TOPIC;
     }
+    if (reader_left(&in) != 0)
+        read.producers_end = (int64_t)reader_uvarint(&in);
     read.max_bytes = (size_t)MIN_OF(max_bytes, (uint64_t)LINK_READ_MAX);
     if (err != 0 || in.bad)
         bus_reply(r->o.bus, req, ERR_MALFORMED, SLICE_NONE);

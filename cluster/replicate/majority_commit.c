@@ -123,12 +123,29 @@ int64_t majority_isr_floor(struct rlog *l)
     return MAX_OF(l->cache_end, l->epoch_start);
 }
 
+static unsigned copies_needed(const struct rlog *l)
+{
+    return MAX_OF(majority_size(l->part, l->part->rec.insync), watermark_min_insync(l));
+}
+
+/* While the sets change, majority_offset has further bounds. */
+unsigned majority_spare_followers(struct rlog *l)
+{
+    const struct rpart *part = l->part;
+    unsigned members = count_bits(part->rec.insync), copies = copies_needed(l);
+
+    if (!majority_is_enabled(part) || members != part->follower_count + 1 || members <= copies ||
+        part->pending != 0 || any_may_diverge(l) || majority_isr_offset(l) < majority_isr_floor(l))
+        return 0;
+    return MIN_OF(members - copies, (unsigned)part->rec.lag_allowance);
+}
+
 /* Returns 0 if only the whole ISR can commit. */
 static int64_t majority_offset(struct rlog *l, enum copy copy, uint64_t now)
 {
     struct rpart *part = l->part;
     const struct part_record *rec = &part->rec;
-    unsigned copies = MAX_OF(majority_size(part, rec->insync), watermark_min_insync(l));
+    unsigned copies = copies_needed(l);
     uint32_t next;
     int64_t offset, on_all;
 

@@ -197,6 +197,7 @@ struct rpos {
     bool inflight;      /* something was sent and not answered by a position */
     bool behind;
     bool has_readers;
+    bool deferred;      /* follower_batching.c: it is on the ready list, and waits for the short timer */
     bool cold;          /* its range is being read */
     bool read_cold;     /* ... was read */
     bool held;          /* by the throttle: `ready` stands in seed.held */
@@ -206,6 +207,7 @@ struct rpos {
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
     int64_t pipelined_end; /* of what interim responses have carried; may be below `end` */
     uint64_t pipeline_not_before_us;
+    int64_t offered_end; /* the log's end when it was last sent records */
     int64_t sync_goal;  /* fsync_before_isr_join.c: the high watermark when it first caught up */
     int64_t fsync_to, fsync_to_sent; /* the offset that it is asked to fsync */
     int64_t unapplied, awaited_sent; /* applied_offset.c */
@@ -217,6 +219,7 @@ struct rpos {
     uint32_t sent_bytes; /* of the data in flight */
     uint64_t refused_us; /* since when the follower has taken nothing that it was sent; 0: it did */
     int64_t hw_sent, start_sent;
+    uint32_t producers_sent; /* log_producers_generation */
     uint64_t piece_us;  /* when it was last given a piece of a long batch, */
     uint64_t piece_end; /* and how much of it it was given so far */
     struct fresh_copy {
@@ -303,6 +306,9 @@ struct fetcher {
     bool taking;          /* a response is being read; one request then reports all its logs */
     bool taking_interim;
     bool pipelined;       /* records from interim responses are not reported yet */
+    bool awaits_fsync;    /* the next request waits for its report, unless something is urgent */
+    unsigned synced_appends; /* in a row, up to SINGLE_REPORT_AFTER */
+    uint64_t prompt_until_us; /* until then no report waits for an fsync */
     bool report_due; /* a position in `report` must not wait for the next request */
     uint64_t requests, answered; /* how many were sent; the latest that the leader has dealt with, and with it all before */
     uint64_t not_before_us;
@@ -330,7 +336,7 @@ struct session {
     struct buf verdicts;  /* partitions to tell about in the next answer, encoded */
     unsigned verdict_count;
     bool urgent;          /* data or a divergence is ready */
-    bool hw_news;         /* only watermarks moved: they wait for SOON_MS */
+    bool hw_news;         /* only watermarks or deferred records are ready: they wait for SOON_MS */
     bool answer_queued;
     struct list answer_node;
 };
@@ -340,6 +346,7 @@ struct rpeer {
     uint32_t node_id;
     uint64_t machine; /* according to its last fetch request; 0: unknown */
     bool is_stopping; /* likewise */
+    uint64_t fsync_rank; /* follower_batching.c; the highest is the fastest */
     unsigned leader_shards, follower_shards; /* its number of shards, according to its last response and request */
     struct fetcher *fetchers[BUS_SHARDS_MAX]; /* owned; by its shard; NULL: nothing is followed there */
     struct session *sessions[BUS_SHARDS_MAX]; /* owned; by its shard; NULL: it never fetched */
@@ -408,6 +415,7 @@ struct repl_shard {
     struct list answers;  /* sessions to answer at the turn's end */
     struct worker_hook turn_end;
     uint64_t next_session;
+    uint64_t last_fsync_rank;
     uint64_t pass_us;     /* atomic: of the last tick */
     uint32_t jobs;        /* background jobs under way, atomic */
     bool started, stopping;
@@ -648,6 +656,7 @@ int64_t majority_fsynced_offset(struct rlog *l, uint64_t now); /* may be committ
 bool majority_bound_holds(struct rpart *part, struct lag_bound bound); /* in all logs; if not, the members are asked to fsync */
 int64_t majority_isr_offset(const struct rlog *l); /* how much of it the whole ISR has */
 int64_t majority_isr_fsynced(const struct rlog *l);
+unsigned majority_spare_followers(struct rlog *l); /* how many a synced write can commit without */
 void majority_watch_late_members(struct rlog *l, uint64_t now); /* after the high watermark was updated */
 void majority_soon(struct repl_shard *r, uint64_t now);
 
@@ -719,6 +728,10 @@ void pipeline_restart_at(struct rpos *pos, int64_t end);
 /* These two return true if the final response is due now. */
 bool pipeline_end_if_awaited(struct session *s, const struct rpos *pos);
 bool pipeline_expire(struct session *s, uint64_t now); /* every SOON_MS */
+
+/* follower_batching.c */
+bool batching_may_defer(struct rlog *l, const struct rpos *pos);
+void batching_note_fsync(struct rlog *l, const struct rpos *pos, int64_t durable); /* before `pos` has it */
 
 /* watermark.c */
 bool watermark_counts(struct rpart *part, const struct follower *f, const struct rpos *pos, uint64_t now);

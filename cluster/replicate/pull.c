@@ -23,6 +23,7 @@
 #include "cluster/topology/partition.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
+#include "log/trimmed_producers.h"
 #include "partition/cache_mode.h"
 
 #define CALL_TIMEOUT_MS 5000
@@ -702,6 +703,7 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
         struct buf senders = {0};
 
         log_senders_put(l->log, a.start, &senders);
+        log_producers_put(l->log, 0, a.start, &senders);
         a.senders = buf_slice(&senders);
         fetch_log_put(&b, &a);
         buf_fini(&senders);

@@ -12,8 +12,10 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/replicate/private.h"
+#include "log/span_load.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
+#include "log/trimmed_producers.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
 
@@ -82,8 +84,14 @@ static void consider(struct rlog *l, struct rpos *pos)
     if (pipeline_end_if_awaited(s, pos) || rpos_has_unsent(pos) || pos->fsync_to > pos->fsync_to_sent || applied_offset_is_awaited(l, pos) || (pos->has_readers && log_hw(l->log) != pos->hw_sent)) {
         if (pos->ready.next == NULL)
             list_push_back(&s->ready, &pos->ready);
-        s->urgent = true;
-        session_answer_later(s);
+        pos->deferred = batching_may_defer(l, pos);
+        if (pos->deferred) {
+            s->hw_news = true;
+            replication_arm_soon(s->r);
+        } else {
+            s->urgent = true;
+            session_answer_later(s);
+        }
     } else if (log_hw(l->log) != pos->hw_sent || log_start(l->log) != pos->start_sent) {
         if (pos->ready.next == NULL)
             list_push_back(&s->ready, &pos->ready);
@@ -307,8 +315,10 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
     else if (!p->progress_only || !pos->known || p->end != pos->end)
         take_end(l, f, pos, p);
     if (pos->known) {
-        if (p->durable > pos->durable)
+        if (p->durable > pos->durable) {
             f->fsync_awaited_us = 0;
+            batching_note_fsync(l, pos, p->durable);
+        }
         pos->durable = p->durable;
         pos->unapplied = p->unapplied;
         pos->has_readers = p->has_readers;
@@ -466,10 +476,8 @@ struct cold_read {
 static void read_cold(struct bg_job *job)
 {
     struct cold_read *c = CONTAINER_OF(job, struct cold_read, job);
-    struct buf b = {0};
 
-    (void)log_span_copy(&c->span, &b); /* an error shows again where it is read for good */
-    buf_fini(&b);
+    log_span_load(&c->span);
     log_span_release(&c->span);
 }
 
@@ -672,11 +680,13 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
     struct rlog *l = pos->log;
     struct fetch_log a = {.key = l->key, .epoch = l->part->epoch, .start = log_start(l->log), .hw = log_hw(l->log)};
     struct buf senders = {0};
+    uint32_t generation = log_producers_generation(l->log);
     bool told = true, pipelined = false;
 
     CHECK(rpart_leads(l->part) && !pos->inflight && !(pos->known && pos->wrong));
     if (a.start != pos->start_sent || !pos->known || pos->end < a.start)
         log_senders_put(l->log, a.start, &senders);
+    log_producers_put(l->log, pos->known && pos->end >= pos->start_sent && pos->producers_sent == generation ? pos->start_sent : 0, a.start, &senders);
     a.senders = buf_slice(&senders);
     a.awaits_applied = applied_offset_is_awaited(l, pos);
     a.fsync_to = pos->fsync_to > pos->durable ? pos->fsync_to : 0;
@@ -689,6 +699,7 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
     } else if (rpos_has_unsent(pos)) {
         int64_t from = rpos_next(pos);
 
+        pos->offered_end = log_end(l->log);
         a.status = FETCH_DATA;
         told = put_data(s, pos, &a, max, out);
         pipelined = rpos_next(pos) > from;
@@ -704,6 +715,7 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
         pos->hw_sent = a.hw;
         pos->awaited_sent = a.awaits_applied ? a.hw : pos->awaited_sent;
         pos->start_sent = a.start;
+        pos->producers_sent = generation;
     }
     buf_fini(&senders);
     if (pipelined) /* no position will come to put it back on the list */
@@ -760,6 +772,7 @@ static void answer(struct session *s, bool interim)
         bool alone = list_empty(&s->ready);
         struct rpos *pos = LIST_ENTRY(n, struct rpos, ready);
 
+        pos->deferred = false;
         if (pos->log->log == NULL || log_failed(pos->log->log) == ERR_NOT_FOUND || seed_holds(pos))
             continue;
         put_log(s, pos, alone ? max - b.len : MIN_OF(max - b.len, (size_t)FETCH_LOG_BYTES), &b);

@@ -13,6 +13,13 @@
 
 #define TOPO_CAPTURE_SETTING "capture/"
 
+/* The events of a captured key. A routing key consists of the event, a dot and the key. */
+#define CAPTURE_EVENT_SET "set"
+#define CAPTURE_EVENT_DEL "del"
+#define CAPTURE_EVENT_EXPIRED "expired"
+#define CAPTURE_EVENT_EVICTED "evicted"
+#define CAPTURE_EVENTS CAPTURE_EVENT_SET, CAPTURE_EVENT_DEL, CAPTURE_EVENT_EXPIRED, CAPTURE_EVENT_EVICTED
+
 /* Its slices are borrowed. */
 struct topo_capture {
     uint64_t id; /* random; a re-enabled capture gets a new one */

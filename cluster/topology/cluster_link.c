@@ -5,12 +5,12 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/empty_replicas.h"
-#include "cluster/topology/power_loss.h"
 #include "cluster/topology/reassignment.h"
 
 void cluster_link_encode(const struct cluster_link *l, struct buf *out)
 {
+    bool knows_promotion = l->replaced_version != 0 || l->tolerated_generation != 0;
+
     buf_put_be64(out, l->version);
     buf_put_u8(out, (uint8_t)l->role);
     buf_put_be32(out, l->generation);
@@ -27,11 +27,15 @@ void cluster_link_encode(const struct cluster_link *l, struct buf *out)
     buf_put_lslice(out, slice_str(l->addresses));
     buf_put_lslice(out, slice_str(l->advertised));
     buf_put_lslice(out, slice_str(l->problem));
-    if (l->history == 0 && !l->drill && !l->starts_over)
+    if (l->history == 0 && !l->drill && !l->starts_over && !knows_promotion)
         return;
     buf_put_be64(out, l->history);
     buf_put_u8(out, l->drill);
     buf_put_u8(out, l->starts_over);
+    if (!knows_promotion)
+        return;
+    buf_put_be64(out, l->replaced_version);
+    buf_put_be32(out, l->tolerated_generation);
 }
 
 static void read_text(struct reader *r, char *to, size_t size)
@@ -72,6 +76,10 @@ bool cluster_link_decode(struct slice in, struct cluster_link *ret)
         ret->drill = reader_u8(&r) != 0;
         ret->starts_over = reader_u8(&r) != 0;
     }
+    if (reader_left(&r) != 0) {
+        ret->replaced_version = reader_be64(&r);
+        ret->tolerated_generation = reader_be32(&r);
+    }
     return !r.bad && ret->role <= LINK_PROMOTING && ret->point_ms >= 0;
 }
 
@@ -92,21 +100,6 @@ unsigned topo_partition_factor(const struct topology *v, const struct topo_parti
     if (p->factor == 0 || v->link_role <= LINK_DEMOTED)
         return p->factor;
     return p->factor < topo_effective_factor(v, v->replication_factor) ? 0 : p->factor;
-}
-
-bool topo_setting_is_local(struct slice name)
-{
-    static const char *const prefixes[] = {
-        LINK_SETTING, "cluster.",  "events.",   "kafka_broker.",    "kafka_listeners.",     "log.fsync",
-        "moves.",     "replicas.", "sentinel_", POWER_LOSS_SETTING, EMPTY_REPLICAS_SETTING,
-    };
-
-    if (slice_eq(name, SLICE_LIT("kafka_broker.0"))) /* the defaults of all brokers */
-        return false;
-    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
-        if (slice_begins_with(name, slice_str(prefixes[i])))
-            return true;
-    return false;
 }
 
 void topo_cmd_link_update(struct buf *out, const struct cluster_link *next, struct slice patch)

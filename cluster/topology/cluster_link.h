@@ -26,7 +26,7 @@ enum {
 /* The numbers are on disk. */
 enum link_role {
     LINK_SOURCE,    /* accepts writes; also a cluster without a link */
-    LINK_DEMOTED,   /* a source during a switchover */
+    LINK_DEMOTED,   /* a source during a switchover, or one that was replaced */
     LINK_RESETTING, /* truncates its logs to the history that it shares with the source */
     LINK_STANDBY,
     LINK_PROMOTING, /* has stopped fetching */
@@ -54,6 +54,10 @@ struct cluster_link {
     bool drill;       /* the promotion is a test, and the peer is still production */
     bool starts_over; /* only in an update to LINK_RESETTING: nothing is shared with the source */
 
+    /* From REPLACED_SOURCE_LEVEL on (src/server/link/replaced.c). */
+    uint64_t replaced_version; /* the version of the peer's link that showed its promotion; 0: not replaced */
+    uint32_t tolerated_generation; /* a peer's promotions up to this one do not replace this cluster */
+
     char name[LINK_NAME_SIZE];            /* empty: no link */
     char addresses[LINK_ADDRESSES_SIZE];  /* of the peer, comma-separated, as the administrator gave them */
     char advertised[LINK_ADDRESSES_SIZE]; /* as the peer reported them */
@@ -66,6 +70,12 @@ void topo_cluster_link(const struct topology *v, struct cluster_link *ret);
 /* Both address lists, comma-separated. Owned. */
 char *cluster_link_all_addresses(const struct cluster_link *l);
 
+/* A source that refuses writes because it has learned of its standby's promotion. */
+static inline bool link_is_replaced(const struct cluster_link *l)
+{
+    return l->role == LINK_DEMOTED && l->replaced_version != 0;
+}
+
 static inline bool topo_is_standby(const struct topology *v)
 {
     return v->link_role != LINK_SOURCE;
@@ -74,9 +84,6 @@ static inline bool topo_is_standby(const struct topology *v)
 /* A partition's own replication factor in this cluster; 0: the cluster's. A standby ignores a lower one, so that
  * the loss of a node costs it neither a topic nor the progress of its recovery point. */
 unsigned topo_partition_factor(const struct topology *v, const struct topo_partition *p);
-
-/* Whether a setting describes this cluster's nodes, so that a standby keeps its own. */
-bool topo_setting_is_local(struct slice name);
 
 /* Applies a patch (image.h) and stores `next`. All but the last chunk of the patch must have been stored with
  * topo_cmd_link_chunk. ERR_MISMATCH: next->version is not the stored one, or the chunks differ. */

@@ -214,7 +214,28 @@ void topo_state_encode(const struct topology *v, struct buf *out)
     *out = stream.buf;
 }
 
-void topo_state_stream(const struct topology *v, struct buf_stream *stream)
+struct parameter_export {
+    topo_parameter_export_fn *fn;
+    const void *arg;
+    struct buf *out;
+};
+
+static bool export_parameter(struct slice key, void *value, void *arg)
+{
+    const struct parameter_export *e = arg;
+    struct topo_parameter copy = *(const struct topo_parameter *)value;
+    struct buf text = {0};
+
+    e->fn(e->arg, value, &text);
+    if (text.len != 0)
+        copy.value = buf_slice(&text);
+    (void)encode_parameters(key, &copy, e->out);
+    buf_fini(&text);
+    return true;
+}
+
+/* `export` may be NULL. */
+static void stream_state(const struct topology *v, struct parameter_export *export, struct buf_stream *stream)
 {
     struct buf *out = &stream->buf;
 
@@ -242,13 +263,29 @@ void topo_state_stream(const struct topology *v, struct buf_stream *stream)
     STREAM_MAP(v, users, stream);
     STREAM_MAP(v, permissions, stream);
     STREAM_MAP(v, rules, stream);
-    STREAM_MAP(v, parameters, stream);
+    if (export == NULL)
+        STREAM_MAP(v, parameters, stream);
+    else
+        pmap_each_prefix(&v->parameters, SLICE_NONE, export_parameter, export);
     STREAM_MAP(v, exchanges, stream);
     STREAM_MAP(v, queues, stream);
     STREAM_MAP(v, bindings, stream);
     STREAM_MAP(v, topics, stream);
     STREAM_MAP(v, configs, stream);
     buf_put_u8(out, 'E');
+}
+
+void topo_state_stream(const struct topology *v, struct buf_stream *stream)
+{
+    stream_state(v, NULL, stream);
+}
+
+void topo_state_export(const struct topology *v, topo_parameter_export_fn *fn, const void *arg, struct buf *out)
+{
+    struct buf_stream stream = {.buf = *out};
+
+    stream_state(v, &(struct parameter_export){fn, arg, &stream.buf}, &stream);
+    *out = stream.buf;
 }
 
 static const uint8_t nothing[32];

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/hold_epoch.h"
 #include "cluster/topology/policy/parameter.h"
 #include "cluster/topology/state_private.h"
 
@@ -69,6 +70,9 @@ static void describe(struct buf *out, const struct topology *v, enum topo_subjec
     case TOPO_OF_MIN_INSYNC:
         buf_put_be32(out, v->min_insync);
         break;
+    case TOPO_OF_HOLDS:
+        buf_put_be32(out, topo_hold_epoch(v));
+        [[fallthrough]];
     case TOPO_OF_LEADERSHIP:
         if (key.len == 4 && (o = topo_partition_at(v, be32_get(key.data))) != NULL)
             buf_put_be32(out, (uint32_t)((const struct topo_partition *)o)->epoch);
@@ -102,16 +106,32 @@ void topo_cmd_guard(struct buf *out, const struct topology *v, enum topo_subject
     buf_fini(&was);
 }
 
+void topo_cmd_guard_epoch(struct buf *out, uint32_t partition, int32_t epoch)
+{
+    uint8_t key[4], was[4];
+
+    be32_put(key, partition);
+    be32_put(was, (uint32_t)epoch);
+    put_guard(out, TOPO_OF_LEADERSHIP, slice_of(key, sizeof(key)), slice_of(was, sizeof(was)));
+}
+
+void topo_cmd_guard_holds(struct buf *out, uint32_t partition, int32_t epoch, uint32_t hold_epoch)
+{
+    size_t epoch_bytes = epoch != 0 ? 4 : 0;
+    uint8_t key[4], was[8];
+
+    be32_put(key, partition);
+    be32_put(was, hold_epoch);
+    be32_put(was + 4, (uint32_t)epoch);
+    put_guard(out, TOPO_OF_HOLDS, slice_of(key, epoch_bytes), slice_of(was, 4 + epoch_bytes));
+}
+
 void topo_cmd_guard_leader(struct buf *out, const struct topology *v, uint32_t partition, uint32_t node_id)
 {
     const struct topo_partition *record = topo_partition_at(v, partition);
-    uint8_t key[4], was[4];
 
-    if (record == NULL)
-        return;
-    be32_put(key, partition);
-    be32_put(was, record->leader == node_id ? (uint32_t)record->epoch : 0); /* epochs begin at 1 */
-    put_guard(out, TOPO_OF_LEADERSHIP, slice_of(key, sizeof(key)), slice_of(was, sizeof(was)));
+    if (record != NULL) /* epochs begin at 1 */
+        topo_cmd_guard_epoch(out, partition, record->leader == node_id ? record->epoch : 0);
 }
 
 struct slice topo_command_unguarded(struct slice command)
@@ -161,7 +181,7 @@ int topo_apply_guard(struct topo_state *s, struct reader *r, struct topo_result 
 
     if (r->bad || command.len == 0 || command.data[0] == TOPO_CMD_GUARD)
         return ERR_CORRUPT;
-    if (subject < TOPO_OF_SETTING || subject > TOPO_OF_SETTINGS)
+    if (subject < TOPO_OF_SETTING || subject > TOPO_OF_HOLDS)
         return ERR_LEVEL;
     describe(&now, &s->v, subject, key);
     holds = slice_eq(was, buf_slice(&now)) || is_noop_put(&s->v, command);

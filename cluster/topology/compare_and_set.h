@@ -19,6 +19,7 @@ enum topo_subject {
     TOPO_OF_LEADERSHIP = 7, /* key: be32 partition; compares its epoch */
     TOPO_OF_TOPIC = 8,      /* key: its name; compares its settings */
     TOPO_OF_SETTINGS = 9,   /* key: a prefix of setting names. CONFIG_PUT as above */
+    TOPO_OF_HOLDS = 10, /* key: be32 partition, or none; compares the hold epoch and the partition's epoch */
 };
 
 enum { TOPO_GUARD_TRIES = 32 }; /* attempts to rebuild a command */
@@ -31,6 +32,10 @@ uint64_t topo_setting_digest(struct slice name, struct slice value);
 /* Passes while the node leads the partition in the epoch of `v`. Never passes if it is not the leader in
  * `v`. */
 void topo_cmd_guard_leader(struct buf *out, const struct topology *v, uint32_t partition, uint32_t node_id);
+/* Passes while the partition has this leader epoch. */
+void topo_cmd_guard_epoch(struct buf *out, uint32_t partition, int32_t epoch);
+/* The same, and only in this hold epoch (hold_epoch.h). A leader epoch of 0 is not compared. */
+void topo_cmd_guard_holds(struct buf *out, uint32_t partition, int32_t epoch, uint32_t hold_epoch);
 /* The command without its guard, if it has one. */
 struct slice topo_command_unguarded(struct slice command);
 

@@ -67,8 +67,3 @@ void topo_empty_replicas_update(struct topo_state *s, const struct topo_partitio
         if (!is_eligible(next, eligible.nodes[i]))
             topo_marks_remove(s, EMPTY_REPLICAS_SETTING, eligible.nodes[i], old->index);
 }
-
-void topo_empty_replicas_forget(struct topo_state *s, uint32_t node)
-{
-    topo_marks_clear(s, EMPTY_REPLICAS_SETTING, node);
-}

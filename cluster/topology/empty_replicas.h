@@ -24,6 +24,5 @@ void topo_empty_replicas_record(struct topo_state *s, uint32_t node);
 /* Unmarks the replicas that are not eligible in `next`. */
 void topo_empty_replicas_update(struct topo_state *s, const struct topo_partition *old,
                                 const struct topo_partition *next);
-void topo_empty_replicas_forget(struct topo_state *s, uint32_t node);
 
 #endif

@@ -16,6 +16,12 @@
 #define FORM_VOTERS_MAX 5
 #define FORM_RESERVATION_US 10000000
 
+/* How many of a new cluster's first nodes vote. */
+static inline unsigned form_voters(size_t nodes)
+{
+    return nodes >= FORM_VOTERS_MAX ? FORM_VOTERS_MAX : 3;
+}
+
 /* One address of cluster.seeds and who was found there. */
 struct form_seed {
     const char *address;

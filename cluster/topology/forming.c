@@ -450,7 +450,7 @@ static void found(struct topology_store *t, const struct form_view *v)
         n++;
     }
     for (size_t i = 0; i < n; i++)
-        members[i].voter = i < (n >= 5 ? 5u : 3u);
+        members[i].voter = i < form_voters(n);
     rand_secure(cluster_id, sizeof(cluster_id));
     if (forming_adopt(t, cluster_id, members, n) == 0)
         tell_founders(t, members, n);
@@ -585,6 +585,32 @@ static void follow_own_ip(struct topology_store *t)
     find_own_ip(t, peers, MIN_OF(bus_peers(t->o.bus, peers, SEEDS_MAX), (unsigned)SEEDS_MAX));
 }
 
+bool forming_lacks_address(const struct topology_store *t)
+{
+    const struct topo_node *self = topo_node_find(&t->state.v, t->identity.node_id);
+
+    return self != NULL && self->epoch == 0 && t->state.v.nodes.count > 1 && t->o.address == NULL && t->own_address[0] == '\0';
+}
+
+/* A restored node has not probed the seeds. It takes the one at which it finds itself, or else its IP address. */
+static void find_first_address(struct topology_store *t)
+{
+    struct bus_peer_info peers[SEEDS_MAX];
+
+    for (unsigned i = 0; i < t->o.seed_count; i++) {
+        if (bus_is_own_address(t->o.bus, t->o.seeds[i])) {
+            snprintf(t->own_address, sizeof(t->own_address), "%s", t->o.seeds[i]);
+            return;
+        }
+    }
+    if (t->form_begun_us == 0)
+        t->form_begun_us = clock_mono_us();
+    if (clock_mono_us() - t->form_begun_us < STALE_US)
+        return;
+    discovery_refresh(&t->discovery, t->o.seeds, t->o.seed_count, 1, clock_mono_us());
+    find_own_ip(t, peers, MIN_OF(bus_peers(t->o.bus, peers, SEEDS_MAX), (unsigned)SEEDS_MAX));
+}
+
 void forming_rediscover(struct topology_store *t)
 {
     struct bus_peer_info peers[SEEDS_MAX];
@@ -592,7 +618,7 @@ void forming_rediscover(struct topology_store *t)
     unsigned n;
 
     if (t->o.expected_nodes == 0) {
-        follow_own_ip(t);
+        (forming_lacks_address(t) ? find_first_address : follow_own_ip)(t);
         return;
     }
     n = MIN_OF(bus_peers(t->o.bus, peers, SEEDS_MAX), (unsigned)SEEDS_MAX);

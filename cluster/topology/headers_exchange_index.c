@@ -14,6 +14,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/topology/field_table.h"
 #include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state_private.h"
 
@@ -21,90 +22,15 @@
 #define ANY_TERMS_MAX 256 /* a binding with more is a candidate for every message */
 #define KEY_MAX (8 + 9 * ALL_TERMS_MAX + 18)
 
-struct header {
-    struct slice name, text;
-    bool has_value; /* `value` distinguishes headers of the same name */
-    uint64_t value;
-};
-
-static uint64_t value_of_real(double f)
-{
-    return f >= -0x1p63 && f < 0x1p63 ? (uint64_t)(int64_t)f : 0;
-}
-
-/* AMQP's field table with RabbitMQ's types (protocols/amqp/table.h). False at its end. */
-static bool next_header(struct reader *r, struct header *h)
-{
-    uint64_t bits64;
-    uint32_t bits32;
-    double real;
-    float single;
-
-    if (reader_left(r) == 0)
-        return false;
-    *h = (struct header){.name = reader_slice(r, reader_u8(r)), .has_value = true};
-    switch (reader_u8(r)) {
-    case 'S':
-    case 'x':
-    case 'F':
-    case 'A':
-        h->text = reader_slice(r, reader_be32(r));
-        h->value = hash_bytes(h->text.data, h->text.len);
-        break;
-    case 't':
-        h->value = reader_u8(r) != 0;
-        break;
-    case 'b':
-        h->value = (uint64_t)(int8_t)reader_u8(r);
-        break;
-    case 'B':
-        h->value = reader_u8(r);
-        break;
-    case 's':
-        h->value = (uint64_t)(int16_t)reader_be16(r);
-        break;
-    case 'u':
-        h->value = reader_be16(r);
-        break;
-    case 'I':
-        h->value = (uint64_t)(int32_t)reader_be32(r);
-        break;
-    case 'D':
-        reader_u8(r);
-        /* fall through */
-    case 'i':
-        h->value = reader_be32(r);
-        break;
-    case 'l':
-    case 'L':
-    case 'T':
-        h->value = reader_be64(r);
-        break;
-    case 'f':
-        bits32 = reader_be32(r);
-        memcpy(&single, &bits32, sizeof(single));
-        h->value = value_of_real(single);
-        break;
-    case 'd':
-        bits64 = reader_be64(r);
-        memcpy(&real, &bits64, sizeof(real));
-        h->value = value_of_real(real);
-        break;
-    case 'V':
-        h->has_value = false;
-        break;
-    default:
-        r->bad = 1;
-    }
-    return !r->bad;
-}
-
-static void add_term(struct buf *terms, const struct header *h, bool with_value)
+static void add_term(struct buf *terms, const struct topo_field *h, bool with_value)
 {
     uint64_t term = hash_bytes(h->name.data, h->name.len);
 
-    if (with_value)
-        term = hash_bytes((uint64_t[]){term, h->value}, 2 * sizeof(term));
+    if (with_value) {
+        uint64_t value = h->bytes.data != NULL ? hash_bytes(h->bytes.data, h->bytes.len) : h->number;
+
+        term = hash_bytes((uint64_t[]){term, value}, 2 * sizeof(term));
+    }
     buf_put(terms, &term, sizeof(term));
 }
 
@@ -132,17 +58,6 @@ static size_t sort_terms(struct buf *terms)
 
 /* ---- bindings ---- */
 
-static struct slice mode_of(struct slice args)
-{
-    struct reader r = reader_of(args);
-
-    for (struct header h; next_header(&r, &h);) {
-        if (slice_eq(h.name, SLICE_LIT("x-match")))
-            return h.text;
-    }
-    return SLICE_NONE;
-}
-
 static void index_under(struct topo_state *s, const struct topo_binding *b, const uint64_t *terms,
                         size_t count, bool add)
 {
@@ -167,17 +82,17 @@ static void index_under(struct topo_state *s, const struct topo_binding *b, cons
 
 void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool add)
 {
-    struct slice mode = mode_of(b->args);
+    struct slice mode = topo_field_find(b->args, "x-match").bytes;
     bool any = mode.len >= 3 && memcmp(mode.data, "any", 3) == 0, with_x = mode.len > 3;
     struct reader r = reader_of(b->args);
     struct buf terms = {0};
     size_t count;
 
-    for (struct header h; next_header(&r, &h);) {
+    for (struct topo_field h; topo_field_next(&r, &h);) {
         bool is_x = h.name.len >= 2 && memcmp(h.name.data, "x-", 2) == 0;
 
         if (!is_x || (with_x && !slice_eq(h.name, SLICE_LIT("x-match"))))
-            add_term(&terms, &h, h.has_value);
+            add_term(&terms, &h, h.type != 'V');
     }
     count = sort_terms(&terms);
     if (!any || count > ANY_TERMS_MAX) {
@@ -250,9 +165,9 @@ void topo_match_headers(const struct topology *v, const struct topo_exchange *x,
         topo_match_all(v, x->id, fn, arg);
         return;
     }
-    for (struct header h; next_header(&r, &h);) {
+    for (struct topo_field h; topo_field_next(&r, &h);) {
         add_term(&terms, &h, false);
-        if (h.has_value)
+        if (h.type != 'V')
             add_term(&terms, &h, true);
     }
     orphan_filter_wrap(&filter, v, &w.fn, &w.arg);

@@ -10,6 +10,8 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/features.h"
+#include "cluster/topology/acl/rule.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/topic_defaults.h"
@@ -90,6 +92,8 @@ void host_handle_raft(void *arg, const struct bus_peer *from, struct bus_request
         return; /* the bus proved who it is; nobody speaks for another */
     if (from->node_epoch < starts_of(t, from->uuid))
         return; /* an old copy of its disk; the bus is about to refuse it */
+    if (starts_is_other_history(t, &t->decoder.m))
+        return;
     note_asker(t, &t->decoder.m, from->address);
     ev.message = &t->decoder.m;
     host_step(t, &ev, NULL);
@@ -158,6 +162,8 @@ void host_set_targets(struct topology_store *t)
             snprintf(addresses[count], sizeof(addresses[0]), strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
         else
             snprintf(addresses[count], sizeof(addresses[0]), "%.*s", (int)members[i].address.len, (const char *)members[i].address.data);
+        if (addresses[count][0] == '\0')
+            continue; /* a restored node that has not registered yet; the seeds lead to it */
         x->address = addresses[count];
         x->node_id = members[i].node.id;
         memcpy(x->uuid, members[i].node.uuid, 16);
@@ -354,6 +360,19 @@ int host_read_snapshot(struct topology_store *t, struct slice payload, struct to
     return err < 0 ? err : outcomes_decode(t, &r, ret_whole);
 }
 
+/* A snapshot does not tell a new password from a new user of the same name, so both end the user's logins. */
+static bool find_user(const struct topo_user *u, void *arg)
+{
+    void **views = arg;
+    const struct topology *old = views[0];
+    struct topo_state *fresh = views[1];
+    uint64_t credentials = user_credentials_digest(old, u->name);
+
+    if (credentials != 0 && credentials != user_credentials_digest(&fresh->v, u->name))
+        topo_add_change(fresh, TOPO_USER_CHANGED, u->name)->id = TOPO_USER_IS_GONE;
+    return true;
+}
+
 /* A received snapshot replaces everything. What is gone in it was deleted meanwhile: the engines are told of that as of any deletion. */
 static int load_snapshot(struct topology_store *t, uint64_t index, uint64_t term, struct slice payload)
 {
@@ -369,6 +388,7 @@ static int load_snapshot(struct topology_store *t, uint64_t index, uint64_t term
     }
     topo_each_queue_and_hidden(&old.v, find_queue, arg);
     topo_each_topic(&old.v, find_topic, arg);
+    topo_each_user(&old.v, find_user, (void *[]){&old.v, &fresh});
     topo_add_change(&fresh, TOPO_USER_CHANGED, SLICE_NONE);
     if (old.v.parameters.count + fresh.v.parameters.count != 0)
         topo_add_change(&fresh, TOPO_POLICY_CHANGED, SLICE_NONE);
@@ -474,7 +494,7 @@ int host_step(struct topology_store *t, struct raft_event *ev, struct raft_updat
         t->transferring = false;
     apply_committed(t, up.commit);
     begin_leading(t);
-    if (up.progress || t->leading)
+    if (up.progress || t->leading || t->leases_index != t->state.v.index)
         proposals_everywhere(t);
     return err;
 }
@@ -633,6 +653,7 @@ void host_turn(struct topology_store *t)
 void host_begin(struct topology_store *t)
 {
     struct raft_options o = {.self = {.id = t->identity.node_id},
+                             .floor = t->identity.raft_floor,
                              .now_us = clock_mono_us(),
                              .election_timeout_us = t->o.election_timeout_ms * 1000ull,
                              .heartbeat_us = t->o.heartbeat_ms * 1000ull};

@@ -2,6 +2,7 @@
 
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/orphaned_bindings.h"
+#include "cluster/topology/settings.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state_private.h"
 
@@ -38,7 +39,8 @@ static bool is_local(const struct encoder *e, struct slice key, const void *obje
         return true;
     if (binding != NULL && binding->kind == TOPO_TO_QUEUE)
         queue = topo_queue_by_id(e->view, binding->destination_id);
-    return (queue != NULL && queue->exclusive) || (e->kind == IMAGE_SETTING && topo_setting_is_local(key));
+    return (queue != NULL && queue->exclusive) ||
+           (e->kind == IMAGE_SETTING && !topo_setting_is_copied(e->view->level, key));
 }
 
 static bool encode_object(struct slice key, void *object, void *encoder)

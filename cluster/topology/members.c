@@ -292,8 +292,13 @@ static void register_self(struct topology_store *t, uint64_t now_us)
         return; /* the configuration that has come so far may name a former address */
     if (topo_awaits_upgrade(&t->state.v))
         return;
-    /* The controller gives a new node its place first; until the log with it has come, there is nothing to register for. */
-    if (topo_node_find(&t->state.v, t->identity.node_id) == NULL || starts_is_old_copy(t))
+    if (topo_node_find(&t->state.v, t->identity.node_id) == NULL) {
+        /* A new node waits for the entry that admits it. A removed one may still be a voter, and be elected. */
+        if (t->identity.node_id < t->state.v.next_node_id)
+            host_fail(t, ERR_FENCED, TOPO_REMOVED_TEXT);
+        return;
+    }
+    if (starts_is_old_copy(t) || forming_lacks_address(t))
         return;
     if (starts_claim(t) < 0) {
         host_fail(t, ERR_IO, "node.id cannot be written");

@@ -34,8 +34,3 @@ void topo_power_loss_update(struct topo_state *s, const struct topo_partition *o
             topo_marks_remove(s, POWER_LOSS_SETTING, node, old->index);
     }
 }
-
-void topo_power_loss_forget(struct topo_state *s, uint32_t node)
-{
-    topo_marks_clear(s, POWER_LOSS_SETTING, node);
-}

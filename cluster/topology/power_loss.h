@@ -18,6 +18,5 @@ void topo_power_loss_record(struct topo_state *s, uint32_t node);
 /* Unmarks the replicas that `next` drops, or has in an ISR that can commit. */
 void topo_power_loss_update(struct topo_state *s, const struct topo_partition *old,
                             const struct topo_partition *next);
-void topo_power_loss_forget(struct topo_state *s, uint32_t node);
 
 #endif

@@ -22,6 +22,7 @@
 #include "base/map.h"
 #include "base/mutex.h"
 #include "cluster/bus/bus.h"
+#include "base/map.h"
 #include "cluster/raft/raft.h"
 #include "cluster/raft/raft_store.h"
 #include "cluster/topology/abandoned_queues.h"
@@ -129,6 +130,9 @@ struct topology_store {
     uint64_t retry_us;       /* forwarding pauses until then */
     uint64_t everywhere;     /* every node that is not fenced has applied up to here, as far as known */
     uint64_t everywhere_told;
+    uint32_t lease_wait_ms;     /* topology_set_lease_wait */
+    uint64_t leases_index;      /* the state that the next one reflects */
+    struct map fenced_leases;   /* proposals.c: by node id */
     uint64_t remote_wanted;  /* the leader: others wait for this index */
     uint64_t remote_until_us, told_us;
     struct topology_read *reads_new, *reads;
@@ -278,6 +282,7 @@ uint64_t changes_told_upto(struct topology_store *t);
 void forming_open(struct topology_store *t);
 void forming_start(struct topology_store *t);
 void forming_rediscover(struct topology_store *t); /* a member: follows its own IP address, and shared seed names while a node is missing */
+bool forming_lacks_address(const struct topology_store *t); /* one of several restored nodes, until it has found its address */
 void forming_close(struct topology_store *t);
 void forming_handle_probe(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload);
 /* A member that hears no leader: it may have been removed while it was away, and nobody sends it the log that says so. */
@@ -296,6 +301,8 @@ void starts_recall(struct topology_store *t);
 uint64_t starts_of(const struct topology_store *t, const uint8_t uuid[16]);
 void starts_forget(struct topology_store *t);
 bool starts_is_old_copy(struct topology_store *t); /* this node's own; then it has left the group */
+/* Whether a group of one must drop the message. If its sender proves this disk an old copy, the node has left. */
+bool starts_is_other_history(struct topology_store *t, const struct raft_message *m);
 /* Writes the epoch that is asked for next to node.id. */
 int starts_claim(struct topology_store *t);
 

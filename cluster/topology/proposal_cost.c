@@ -51,6 +51,7 @@ enum proposal_class proposal_class(const struct topology_proposal *p)
     case TOPO_CMD_QUEUES_DELETE:
         return PROPOSAL_QUEUE_DELETION;
     case TOPO_CMD_TOPIC_CREATE:
+    case TOPO_CMD_TOPIC_ADOPT:
     case TOPO_CMD_TOPIC_DELETE:
     case TOPO_CMD_TOPIC_PARTITIONS:
     case TOPO_CMD_TOPIC_CONFIGS:

@@ -570,6 +570,8 @@ static void take_result(struct topology_store *t, struct topology_proposal **at,
     p->id = result->id;
     p->producer_id = result->producer_id;
     p->index = index;
+    if (p->until_us == 0) /* a node that lacks the change trusts its view until its lease ends */
+        p->deadline_us = MAX_OF(p->deadline_us, clock_mono_us() + t->lease_wait_ms * UINT64_C(1000));
     list_append(&t->applied_list, p);
 }
 
@@ -627,13 +629,55 @@ static void tell_everywhere(struct topology_store *t)
     t->everywhere_told = t->everywhere;
 }
 
-/* The least index that every node that is not fenced has applied. A registered node that nobody has heard yet counts while it is heard here. */
+/* A node that was fenced for refused connections may be alive behind a firewall, and trust its view until then. */
+struct fenced_lease {
+    struct map_slot slot;
+    uint64_t until_us;       /* 0: the node is not fenced in that way */
+    uint64_t stopping_epoch; /* topology_note_stopping; 0: none */
+};
+
+void topology_set_lease_wait(struct topology_store *t, uint32_t ms)
+{
+    t->lease_wait_ms = ms;
+}
+
+void topology_note_stopping(struct topology_store *t, uint32_t node_id, uint64_t node_epoch)
+{
+    struct fenced_lease *lease = map_insert(&t->fenced_leases, node_id, sizeof(*lease));
+
+    lease->stopping_epoch = node_epoch;
+}
+
+static bool note_fenced_lease(const struct topo_node *n, void *store)
+{
+    struct topology_store *t = store;
+    struct fenced_lease *lease = map_insert(&t->fenced_leases, n->id, sizeof(*lease));
+
+    if (n->state != TOPO_NODE_FENCED || !n->lease_may_run)
+        lease->until_us = 0;
+    else if (lease->until_us == 0)
+        lease->until_us = clock_mono_us() + (t->lease_wait_ms - MIN_OF(n->silent_ms, t->lease_wait_ms)) * 1000ull;
+    return true;
+}
+
+static bool may_trust_its_view(const struct topology_store *t, const struct topo_node *n, uint64_t now_us)
+{
+    const struct fenced_lease *lease = map_lookup(&t->fenced_leases, n->id);
+
+    return n->state != TOPO_NODE_FENCED ||
+           (lease != NULL && lease->stopping_epoch != n->epoch && now_us < lease->until_us);
+}
+
+/* Finds the least index that all nodes that may have a lease have applied. A joining node counts while it is heard. */
 void proposals_everywhere(struct topology_store *t)
 {
     struct raft_peer_status peers[RAFT_MEMBERS_MAX];
     uint64_t least = changes_told_upto(t), now = clock_mono_us();
     size_t n;
 
+    if (t->leases_index != t->state.v.index) /* also on followers, so that a new leader does not wait again */
+        topo_each_node(&t->state.v, note_fenced_lease, t);
+    t->leases_index = t->state.v.index;
     if (t->raft == NULL || raft_role(t->raft) != RAFT_LEADER)
         return;
     if (raft_is_alone(t->raft)) {
@@ -644,7 +688,7 @@ void proposals_everywhere(struct topology_store *t)
     for (size_t i = 0; i < n; i++) {
         const struct topo_node *node = topo_node_find(&t->state.v, peers[i].node.id);
 
-        if (peers[i].node.id == t->identity.node_id || node == NULL || node->state == TOPO_NODE_FENCED)
+        if (peers[i].node.id == t->identity.node_id || node == NULL || !may_trust_its_view(t, node, now))
             continue;
         if (node->state == TOPO_NODE_JOINING && now - peers[i].heard_us > JOINING_HEARD_MS * 1000ull)
             continue;
@@ -707,7 +751,7 @@ void proposals_expire(struct topology_store *t, uint64_t now_us)
     take_inbox(t);
     expire(&t->queue, now_us, ERR_NO_LEADER);
     expire(&t->sent, now_us, ERR_TIMEOUT);
-    /* Applied here; who has not applied it by now is being fenced. */
+    /* Applied here. A node that has not applied it by now has no lease. */
     expire(&t->applied_list, now_us, 0);
     if (t->applied_list.cost < applied_cost)
         t->progress_us = clock_mono_us();
@@ -743,6 +787,8 @@ void proposals_fail(struct topology_store *t, int err)
     answer_list(&t->sent, ERR_TIMEOUT); /* whatever ended this node's part: they may be in a log */
     for (struct topology_proposal *p = t->applied_list.head, *next; p != NULL; p = next) {
         next = p->next;
+        if (p->err == 0 && p->index > t->everywhere) /* a node with a lease may lack it */
+            p->err = ERR_TIMEOUT;
         answer(p);
     }
     list_clear(&t->applied_list);

@@ -66,8 +66,3 @@ void topo_marks_remove(struct topo_state *s, const char *prefix, uint32_t node, 
     store(s, prefix, node, buf_slice(&marks));
     buf_fini(&marks);
 }
-
-void topo_marks_clear(struct topo_state *s, const char *prefix, uint32_t node)
-{
-    store(s, prefix, node, SLICE_NONE);
-}

@@ -12,6 +12,5 @@ bool topo_marks_has(const struct topology *v, const char *prefix, uint32_t node,
 void topo_marks_set(struct topo_state *s, const char *prefix, uint32_t node,
                     bool (*is_marked)(const struct topo_partition *p, uint32_t node));
 void topo_marks_remove(struct topo_state *s, const char *prefix, uint32_t node, uint32_t partition);
-void topo_marks_clear(struct topo_state *s, const char *prefix, uint32_t node);
 
 #endif

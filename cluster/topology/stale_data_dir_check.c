@@ -9,7 +9,10 @@
  *
  * After a start, no log entry is known to be committed, so none is applied. But even an epoch that was only
  * requested is on its node's disk. Epochs in the log therefore count immediately, committed or not, until the
- * topology has caught up. */
+ * topology has caught up.
+ *
+ * A copy from the time when the node was standalone needs no other node to register, so its epochs and terms
+ * can catch up with those of the real history. It is detected by a member that it has never admitted. */
 #include <string.h>
 
 #include "base/diag.h"
@@ -93,6 +96,13 @@ void starts_forget(struct topology_store *t)
     t->start_count = 0;
 }
 
+static void leave_as_old_copy(struct topology_store *t)
+{
+    host_fail(t, ERR_FENCED,
+              STARTS_OLD_COPY "; remove the node (gomsgctl cluster remove on another node) and start it with "
+                              "an empty data directory: its data is copied from the other nodes");
+}
+
 bool starts_is_old_copy(struct topology_store *t)
 {
     const struct topo_node *n = topo_node_find(&t->state.v, t->identity.node_id);
@@ -101,10 +111,30 @@ bool starts_is_old_copy(struct topology_store *t)
         return false;
     diag_error("this data directory is an old copy", "its_epoch=%llu registered=%llu",
                (unsigned long long)t->identity.epoch, (unsigned long long)n->epoch);
-    host_fail(t, ERR_FENCED,
-              STARTS_OLD_COPY "; remove the node (gomsgctl cluster remove on another node) and start it with "
-                              "an empty data directory: its data is copied from the other nodes");
+    leave_as_old_copy(t);
     return true;
+}
+
+bool starts_is_other_history(struct topology_store *t, const struct raft_message *m)
+{
+    bool is_unknown = m->from.id >= t->state.v.next_node_id;
+
+    if (!raft_is_alone(t->raft) || raft_is_repairing(t->raft))
+        return false;
+    /* The only member elects itself, and has then applied every admission of its history. */
+    if (!t->leading)
+        return is_unknown;
+    if (is_unknown && t->state.v.next_node_id == 2) {
+        diag_error("this data directory is an old copy", "its_members=1 unknown_member=%u", m->from.id);
+        leave_as_old_copy(t);
+    } else if (
+        is_unknown) { /* this node has had peers, so a forced recovery may have discarded the admission */
+        DIAG_EVERY(DIAG_WARN, "a member of another history of this cluster is ignored",
+                   "node=%u hint=\"after gomsgctl cluster recover, stop that node; otherwise this data "
+                   "directory is outdated\"",
+                   m->from.id);
+    }
+    return true; /* a former member must not depose it, as after gomsgctl cluster recover */
 }
 
 int starts_claim(struct topology_store *t)

@@ -1,11 +1,15 @@
 #include "base/check.h"
+#include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/acl/passwords.h"
+#include "cluster/topology/acl/queue_sources.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/orphaned_bindings.h"
+#include "cluster/topology/settings.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
@@ -95,7 +99,8 @@ void topo_insert_user(struct topo_state *s, const struct topo_user *from)
 {
     struct topo_user *o = topo_user_copy(from);
 
-    s->v.had_confined |= o->confined || o->rules.len != 0;
+    s->v.had_confined |= o->confined || o->rules.len != 0 || user_tags_only_monitor(o->tags);
+    topo_note_password_change(s, topo_user_find(&s->v, o->name), o);
     topo_retire_object(s, pmap_put(&s->v.users, o->name, o, &s->retired.nodes));
 }
 
@@ -183,7 +188,13 @@ void topo_insert_node(struct topo_state *s, const struct topo_node *from)
 void topo_insert_config(struct topo_state *s, const struct topo_config_item *from)
 {
     struct topo_config_item *o = topo_config_item_copy(from);
+    static _Atomic bool reported;
 
+    if (!reported && !topo_setting_has_row(o->name)) {
+        reported = true;
+        diag_error("a topology setting has no row in settings.def", "name=\"%.*s\"", (int)o->name.len,
+                   (const char *)o->name.data);
+    }
     topo_retire_object(s, pmap_put(&s->v.configs, o->name, o, &s->retired.nodes));
     if (slice_eq(o->name, SLICE_LIT(LINK_SETTING)))
         topo_note_link_setting(&s->v);
@@ -235,31 +246,42 @@ int topo_apply_command(struct topo_state *s, struct reader *r, struct topo_resul
         return ERR_CORRUPT;
     if (topo_command_since(cmd) > s->v.level && cmd != TOPO_CMD_FORM)
         return ERR_UNSUPPORTED;
-    if (topo_is_standby(&s->v) && apply[cmd] != NULL && !topo_standby_accepts((enum topo_command)cmd, *r))
+    if (topo_is_standby(&s->v) && apply[cmd] != NULL && !topo_standby_accepts(&s->v, (enum topo_command)cmd, *r))
         return ERR_STANDBY;
     return apply[cmd] == NULL ? ERR_LEVEL : apply[cmd](s, r, ret);
+}
+
+static bool may_have_removed_path(const struct topology *before, const struct topology *after)
+{
+    return after->bindings.count < before->bindings.count || after->exchanges.count < before->exchanges.count ||
+           after->queues.count < before->queues.count || after->parameters.root != before->parameters.root;
 }
 
 int topo_state_apply(struct topo_state *s, struct slice command, struct topo_result *ret)
 {
     struct reader r = reader_of(command);
-    const struct pmap_node *users = s->v.users.root, *permissions = s->v.permissions.root, *rules = s->v.rules.root;
-    const struct pmap_node *topics = s->v.topics.root;
+    const struct topology before = s->v; /* retired objects stay readable */
+    bool bridge_changed = false;
     size_t first_change = s->change_count;
 
     *ret = (struct topo_result){0};
     ret->err = topo_apply_command(s, &r, ret);
+    topo_keep_relay_closed(s, &before);
     topo_defaults_follow(s, first_change);
     topo_migrate_defaults(s);
     s->v.index++;
-    if (users != s->v.users.root || permissions != s->v.permissions.root || rules != s->v.rules.root)
+    if (before.users.root != s->v.users.root || before.permissions.root != s->v.permissions.root ||
+        before.rules.root != s->v.rules.root)
         s->v.rights_index = s->v.index;
     /* Access to the offsets topic depends on the topics of stream queues. */
-    if (topics != s->v.topics.root && s->v.had_streams && topo_topic_find(&s->v, OFFSETS_TOPIC) != NULL)
+    if (before.topics.root != s->v.topics.root && s->v.had_streams && topo_topic_find(&s->v, OFFSETS_TOPIC) != NULL)
         s->v.rights_index = s->v.index;
     for (size_t i = first_change; i < s->change_count; i++)
-        if (s->changes[i].kind == TOPO_CONFIG_CHANGED && key_bridge_is_setting(s->changes[i].name))
-            s->v.rights_index = s->v.index;
+        bridge_changed |= s->changes[i].kind == TOPO_CONFIG_CHANGED && key_bridge_is_setting(s->changes[i].name);
+    if (bridge_changed)
+        s->v.rights_index = s->v.index;
+    if (bridge_changed || may_have_removed_path(&before, &s->v))
+        topo_note_former_sources(s, &before);
     return ret->err == ERR_CORRUPT || ret->err == ERR_LEVEL ? ret->err : 0;
 }
 

@@ -41,6 +41,10 @@ void topo_state_free(struct topo_state *s);
 
 /* The whole state as bytes, and back into an empty state. ERR_CORRUPT, ERR_LEVEL. */
 void topo_state_encode(const struct topology *v, struct buf *out);
+/* The same for a copy that leaves the cluster. `fn` appends another value for a parameter, or nothing to keep it. */
+struct topo_parameter;
+typedef void topo_parameter_export_fn(const void *arg, const struct topo_parameter *p, struct buf *out);
+void topo_state_export(const struct topology *v, topo_parameter_export_fn *fn, const void *arg, struct buf *out);
 void topo_state_stream(const struct topology *v, struct buf_stream *stream);
 int topo_state_decode(struct topo_state *s, struct slice in);
 int topo_state_read(struct topo_state *s, struct reader *r); /* the same, with something behind it */

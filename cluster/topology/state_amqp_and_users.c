@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/vec.h"
+#include "cluster/topology/acl/passwords.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state_private.h"
@@ -52,6 +53,12 @@ void topo_unlink_binding(struct topo_state *s, const struct topo_binding *x)
     topo_retire_object(s, (void *)x);
 }
 
+/* The topology does not know whether a delayed exchange has pending messages. */
+static bool may_auto_delete(const struct topo_state *s, const struct topo_exchange *x)
+{
+    return x->auto_delete && x->had_binding && (x->type != TOPO_DELAYED || s->v.level < CLOSED_QUEUES_LEVEL);
+}
+
 /* Adds the source to `unused` if it is an auto-delete exchange with no other binding. */
 static void uncount_binding(struct topo_state *s, const struct topo_binding *x, struct gather *unused)
 {
@@ -61,7 +68,7 @@ static void uncount_binding(struct topo_state *s, const struct topo_binding *x, 
     if (topo_exchange_has_bindings(s, x->source_id))
         return;
     source = topo_exchange_by_id(&s->v, x->source_id);
-    if (source != NULL && source->auto_delete && source->had_binding)
+    if (source != NULL && may_auto_delete(s, source))
         (void)gather_one(source, unused);
 }
 
@@ -245,7 +252,7 @@ static bool gather_permission_of_user(const struct topo_permission *p, void *arg
     return slice_eq(p->user, g->vhost) ? gather_one(p, arg) : true;
 }
 
-static void remove_permission(struct topo_state *s, const struct topo_permission *p)
+void topo_unlink_permission(struct topo_state *s, const struct topo_permission *p)
 {
     struct buf b = {0};
 
@@ -253,6 +260,12 @@ static void remove_permission(struct topo_state *s, const struct topo_permission
     topo_map_remove(s, &s->v.permissions, buf_slice(&b));
     buf_fini(&b);
     topo_retire_object(s, (void *)p);
+}
+
+static void remove_permission(struct topo_state *s, const struct topo_permission *p)
+{
+    topo_unlink_permission(s, p);
+    topo_note_permission_removal(s, p);
 }
 
 int topo_apply_vhost_delete(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -347,6 +360,7 @@ static int put_user(struct topo_state *s, struct reader *r, enum topo_command ki
         topo_rules_without_passwords(&rules, old->rules);
     o.rules = buf_slice(&rules);
     topo_put_user(s, &o, same ? old->verifiers : SLICE_NONE, true);
+    topo_follow_tags(s, o.name, old == NULL ? SLICE_NONE : old->tags);
     buf_fini(&rules);
     return 0;
 }
@@ -413,11 +427,12 @@ int topo_apply_user_delete(struct topo_state *s, struct reader *r, struct topo_r
         return ERR_NOT_FOUND;
     topo_each_permission(&s->v, gather_permission_of_user, &g);
     for (size_t i = 0; i < g.count; i++)
-        remove_permission(s, g.items[i]);
+        topo_unlink_permission(s, g.items[i]);
     mem_free(g.items);
     topo_remove_rules_of(s, name, SLICE_NONE);
     topo_remove_parameters_of(s, name, SLICE_NONE);
-    topo_add_change(s, TOPO_USER_CHANGED, name);
+    topo_add_change(s, TOPO_USER_CHANGED, name)->id = TOPO_USER_IS_GONE;
+    topo_note_password_change(s, o, NULL);
     topo_map_remove(s, &s->v.users, o->name);
     topo_retire_object(s, (void *)o);
     return 0;

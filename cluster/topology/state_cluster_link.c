@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/object.h"
+#include "cluster/topology/settings.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/state_topic_move.h"
@@ -11,14 +12,15 @@
 enum { EPOCHS_SKIPPED = 1 << 16, IDS_SKIPPED = 1 << 30 };
 #define PRODUCER_IDS_SKIPPED ((int64_t)1 << 40)
 
-bool topo_standby_accepts(enum topo_command command, struct reader fields)
+bool topo_standby_accepts(const struct topology *v, enum topo_command command, struct reader fields)
 {
     switch (command) {
     case TOPO_CMD_CONFIG_PUT:
     case TOPO_CMD_CONFIG_EDIT:
     case TOPO_CMD_CONFIG_DELETE:
-        return topo_setting_is_local(reader_lslice(&fields));
-    case TOPO_CMD_GUARD: /* the guarded command is checked next */
+        return !topo_setting_is_copied(v->level, reader_lslice(&fields));
+    case TOPO_CMD_GUARD:           /* the guarded command is checked next */
+    case TOPO_CMD_SETTINGS_CHANGE: /* and so are its commands */
     case TOPO_CMD_LINK_UPDATE:
     case TOPO_CMD_UPGRADE:
     case TOPO_CMD_PARTITION_CHANGE:
@@ -218,9 +220,6 @@ int topo_apply_link_update(struct topo_state *s, struct reader *r, struct topo_r
  * have (AMQP_PRODUCER_GENERATION). */
 void topo_forget_link(struct topo_state *s)
 {
-    const struct pmap settings = s->v.configs; /* retired nodes stay readable */
-
-    pmap_each_prefix(&settings, SLICE_LIT(LINK_SETTING "."), remove_setting, s);
     if (topo_config(&s->v, LINK_SETTING).data != NULL)
         store(s, &(struct cluster_link){.generation = s->v.link_generation});
 }

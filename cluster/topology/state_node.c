@@ -5,7 +5,9 @@
 #include "base/mem.h"
 #include "cluster/topology/abandoned_queues.h"
 #include "cluster/topology/empty_replicas.h"
+#include "cluster/topology/hold_epoch.h"
 #include "cluster/topology/power_loss.h"
+#include "cluster/topology/settings.h"
 #include "cluster/topology/state_private.h"
 #include "log/effect.h"
 
@@ -212,6 +214,7 @@ int topo_apply_node_state(struct topo_state *s, struct reader *r, struct topo_re
     put_node(s, &n);
     if (n.state == was)
         return 0;
+    topo_end_hold_epoch(s);
     if (n.state == TOPO_NODE_FENCED) {
         remove_transient(s, id, epoch + 1, false);
         topo_partitions_without(s, id, false);
@@ -311,7 +314,7 @@ int topo_apply_node_remove(struct topo_state *s, struct reader *r, struct topo_r
         return ERR_IN_USE;
     }
     remove_transient(s, id, UINT64_MAX, false);
-    topo_defaults_forget(s, id);
+    topo_remove_settings_of_node(s, id);
     topo_add_change(s, TOPO_NODE_CHANGED, n->name)->id = id;
     be32_put(key, id);
     pmap_remove(&s->v.nodes, slice_of(key, 4), &s->retired.nodes);

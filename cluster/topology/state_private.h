@@ -39,7 +39,6 @@ void topo_defaults_refresh(struct topo_state *s);                     /* in all 
 void topo_defaults_follow(struct topo_state *s, size_t first_change); /* in those that a command bears on */
 /* Before a new node comes: the values that all nodes have become the cluster's. Else the new one would delete what they keep. */
 void topo_defaults_share(struct topo_state *s);
-void topo_defaults_forget(struct topo_state *s, uint32_t node);
 
 /* headers_exchange_index.c: a binding of a headers exchange comes, or goes. */
 void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool add);
@@ -47,6 +46,13 @@ void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool a
 /* state_acl.c */
 /* The rules that go with a user or, user.data NULL, with a virtual host. */
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost);
+/* Call after the permission was unlinked, unless its user is deleted too. */
+void topo_note_permission_removal(struct topo_state *s, const struct topo_permission *p);
+/* Call after a user was stored with new tags. Adjusts the rights that it got at its creation. */
+void topo_follow_tags(struct topo_state *s, struct slice name, struct slice old_tags);
+void topo_keep_relay_closed(struct topo_state *s, const struct topology *before); /* after each command */
+void topo_migrate_access(struct topo_state *s); /* once, at REVOCATION_LEVEL */
+void topo_unlink_permission(struct topo_state *s, const struct topo_permission *p);
 void topo_set_user_deletion(struct topo_state *s, struct slice user, enum user_deletion deletion);
 
 /* state_parameter.c */
@@ -91,7 +97,7 @@ void topo_object_decode(struct topo_state *s, enum image_kind kind, struct slice
 /* state_image.c, state_cluster_link.c */
 void topo_apply_image_patch(struct topo_state *s, struct slice patch);
 void topo_forget_link(struct topo_state *s);
-bool topo_standby_accepts(enum topo_command command, struct reader fields);
+bool topo_standby_accepts(const struct topology *v, enum topo_command command, struct reader fields);
 void topo_note_link_setting(struct topology *v);
 
 #endif

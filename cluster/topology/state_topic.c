@@ -1,5 +1,6 @@
 /* Applies topology commands for topics, producer id blocks and named cluster settings. */
 #include "base/err.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/key_layout.h"
 #include "cluster/topology/libraries.h"
 #include "cluster/topology/redis_stream_topic.h"
@@ -7,6 +8,7 @@
 #include "cluster/topology/state_topic_move.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue_topic_names.h"
+#include "cluster/topology/tiered_topics.h"
 
 #define TOPIC_NAME_MAX 249 /* Kafka's limit */
 #define TOPIC_PARTITIONS_MAX 100000
@@ -44,8 +46,22 @@ void topo_unlink_topic(struct topo_state *s, const struct topo_topic *o)
     topo_retire_object(s, (void *)o);
 }
 
+/* For its tombstone. A standby gets the description from its source. */
+static void keep_description(struct topo_state *s, const struct topo_topic *o)
+{
+    char name[TIER_SETTING_BYTES];
+    struct buf value = {0};
+
+    if (s->v.level < TIER_CLAIMS_LEVEL || topo_is_standby(&s->v) || !topo_has_tier_states(&s->v, o->id))
+        return;
+    tier_topic_encode(o, &value);
+    topo_insert_config(s, &(struct topo_config_item){tier_setting_name(o->id, -1, name), buf_slice(&value)});
+    buf_fini(&value);
+}
+
 void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
 {
+    keep_description(s, o);
     topo_unlink_topic(s, o);
     topo_release_topic(s, o);
 }
@@ -90,6 +106,28 @@ int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_
         topo_add_topic(s, &o);
     ret->id = o.id;
     buf_fini(&homes);
+    return err;
+}
+
+int topo_apply_topic_adopt(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    struct reader states, creation;
+    char name[TIER_SETTING_BYTES];
+    struct tier_state state;
+    int err;
+
+    (void)reader_lslice(r); /* for the audit log */
+    states = reader_of(reader_lslice(r));
+    creation = reader_of(reader_lslice(r));
+    for (struct reader ahead = states; !r->bad && reader_left(&ahead) != 0;)
+        r->bad =
+            reader_be32(&ahead) >= TOPIC_PARTITIONS_MAX || !tier_state_decode(reader_lslice(&ahead), &state);
+    err = r->bad ? ERR_CORRUPT : topo_apply_topic_create(s, &creation, ret);
+    while (err == 0 && reader_left(&states) != 0) {
+        struct slice setting = tier_setting_name(ret->id, reader_be32(&states), name);
+
+        topo_insert_config(s, &(struct topo_config_item){setting, reader_lslice(&states)});
+    }
     return err;
 }
 

@@ -62,17 +62,33 @@ static const struct topo_topic *topic_of(const struct topology *v, const struct 
     return t != NULL && e->index < t->partitions && topo_topic_is_movable(v, t) ? t : NULL;
 }
 
+/* If the move began before its cancellation was applied, the former replicas are wanted. */
+static struct topo_replica_set wanted_replicas(const struct topology *v, uint32_t home,
+                                               const struct topic_move_entry *e)
+{
+    struct topo_reassignment running;
+
+    if (v->level >= LATE_CANCEL_LEVEL && e->replicas.count == 0 &&
+        topo_move_request(v, e->topic_id, e->index).count == 0 &&
+        topo_transit_source(v, home) == TRANSIT_LOADED && topo_reassignment_get(v, home, 0, &running) &&
+        !topo_reassignment_is_met(&running, topo_partition_at(v, home)))
+        return running.origin;
+    return e->replicas;
+}
+
 static void request(struct topo_state *s, const struct topic_move_entry *e)
 {
     const struct topo_topic *t = topic_of(&s->v, e);
     char name[TOPIC_MOVE_NAME_BYTES];
     struct buf value = {0};
 
-    if (t != NULL && e->replicas.count != 0 && e->replicas.count <= TOPO_FACTOR_MAX) {
-        struct topo_replica_set pinned = topo_pool_replicas(&s->v, topo_topic_home(t, e->index));
+    if (t != NULL) {
+        uint32_t home = topo_topic_home(t, e->index);
+        struct topo_replica_set wanted = wanted_replicas(&s->v, home, e);
+        struct topo_replica_set pinned = topo_pool_replicas(&s->v, home);
 
-        if (!topo_set_same_order(&pinned, &e->replicas))
-            topo_put_nodes(&value, &e->replicas);
+        if (wanted.count != 0 && wanted.count <= TOPO_FACTOR_MAX && !topo_set_same_order(&pinned, &wanted))
+            topo_put_nodes(&value, &wanted);
     }
     store(s, topo_move_request_name(e->topic_id, e->index, name), buf_slice(&value));
     buf_fini(&value);

@@ -391,7 +391,7 @@ static int remake_vote(struct topology_store *t, char *why, size_t why_size)
     int err;
 
     memcpy(self.uuid, t->identity.node_uuid, 16);
-    err = raft_log_remake_vote(t->raft_dir, &self);
+    err = raft_log_remake_vote(t->raft_dir, &self, t->identity.raft_floor);
     if (err == 0)
         diag_warn("Raft vote recreated: this node is its group's only member", "dir=%s", t->raft_dir);
     if (err == ERR_MISMATCH)
@@ -693,6 +693,7 @@ void topology_close(struct topology_store *t)
     join_drop(t);
     again_forget(t);
     outcomes_forget(t);
+    map_fini(&t->fenced_leases);
     starts_forget(t);
     forming_close(t);
     if (t->own_workers != NULL)

@@ -27,18 +27,21 @@ static uint64_t get_hex(const uint8_t *from, unsigned digits)
     return n;
 }
 
-static struct slice name_of(uint64_t topic_id, uint32_t index, char ret[NAME_LEN + 1])
+struct slice tier_setting_name(uint64_t topic_id, int64_t index, char ret[TIER_SETTING_BYTES])
 {
+    size_t len = index < 0 ? PREFIX_LEN + ID_DIGITS : NAME_LEN;
+
     memcpy(ret, TIER_SETTING_PREFIX, PREFIX_LEN);
     put_hex(ret + PREFIX_LEN, topic_id, ID_DIGITS);
-    put_hex(ret + PREFIX_LEN + ID_DIGITS, index, INDEX_DIGITS);
-    ret[NAME_LEN] = '\0';
-    return slice_of(ret, NAME_LEN);
+    put_hex(ret + PREFIX_LEN + ID_DIGITS, (uint64_t)index, INDEX_DIGITS);
+    ret[len] = '\0';
+    return slice_of(ret, len);
 }
 
-static bool decode(struct slice value, struct tier_state *ret)
+bool tier_state_decode(struct slice value, struct tier_state *ret)
 {
     struct reader r = reader_of(value);
+    struct slice owners, name;
 
     ret->generation = reader_be64(&r);
     ret->lineage = reader_be64(&r);
@@ -50,15 +53,21 @@ static bool decode(struct slice value, struct tier_state *ret)
     ret->bytes = reader_be64(&r);
     ret->writer = reader_u8(&r);
     ret->owner_count = reader_u8(&r);
-    if (ret->writer >= ret->owner_count || ret->owner_count > TIER_OWNERS_MAX ||
-        reader_left(&r) != ret->owner_count * sizeof(ret->owners[0]))
+    owners = reader_slice(&r, ret->owner_count * sizeof(ret->owners[0]));
+    name = reader_slice(&r, reader_left(&r));
+    ret->name[0] = '\0';
+    if (r.bad || ret->writer >= ret->owner_count || ret->owner_count > TIER_OWNERS_MAX || ret->start < 0 ||
+        ret->start > ret->end || name.len > TIER_NAME_MAX || ret->generation > INT64_MAX) {
         ret->generation = ret->owner_count = 0;
-    else
-        memcpy(ret->owners, r.p, reader_left(&r));
+        return false;
+    }
+    memcpy(ret->owners, owners.data, owners.len);
+    memcpy(ret->name, name.data, name.len);
+    ret->name[name.len] = '\0';
     return ret->generation != 0;
 }
 
-static void encode(const struct tier_state *s, struct buf *out)
+void tier_state_encode(const struct tier_state *s, struct buf *out)
 {
     const uint64_t numbers[] = {s->generation,
                                 s->lineage,
@@ -75,14 +84,15 @@ static void encode(const struct tier_state *s, struct buf *out)
     buf_put_u8(out, s->writer);
     buf_put_u8(out, s->owner_count);
     buf_put(out, s->owners, s->owner_count * sizeof(s->owners[0]));
+    buf_put_str(out, s->name);
 }
 
 bool topo_tier_state(const struct topology *v, uint64_t topic_id, uint32_t index, struct tier_state *ret)
 {
-    char name[NAME_LEN + 1];
+    char name[TIER_SETTING_BYTES];
 
-    (void)name_of(topic_id, index, name);
-    return decode(topo_config(v, name), ret);
+    (void)tier_setting_name(topic_id, index, name);
+    return tier_state_decode(topo_config(v, name), ret);
 }
 
 static bool note_found(struct slice name, void *item, void *found)
@@ -95,10 +105,10 @@ static bool note_found(struct slice name, void *item, void *found)
 
 bool topo_has_tier_states(const struct topology *v, uint64_t topic_id)
 {
-    char name[NAME_LEN + 1];
+    char name[TIER_SETTING_BYTES];
     bool found = false;
 
-    (void)name_of(topic_id, 0, name);
+    (void)tier_setting_name(topic_id, 0, name);
     pmap_each_prefix(&v->configs, slice_of(name, PREFIX_LEN + (topic_id != 0 ? ID_DIGITS : 0)), note_found,
                      &found);
     return found;
@@ -114,7 +124,7 @@ static bool visit(struct slice name, struct slice value, void *visitor)
     const struct visitor *v = visitor;
     struct tier_state state;
 
-    if (name.len == ID_DIGITS + INDEX_DIGITS && decode(value, &state))
+    if (name.len == ID_DIGITS + INDEX_DIGITS && tier_state_decode(value, &state))
         v->fn(get_hex(name.data, ID_DIGITS), (uint32_t)get_hex(name.data + ID_DIGITS, INDEX_DIGITS), &state,
               v->arg);
     return true;
@@ -128,8 +138,8 @@ void topo_each_tier_state(const struct topology *v, tier_state_fn *fn, void *arg
 void topo_cmd_tier_state(struct buf *out, const struct topology *v, uint64_t topic_id, uint32_t index,
                          const struct tier_state *next)
 {
-    char text[NAME_LEN + 1];
-    struct slice name = name_of(topic_id, index, text);
+    char text[TIER_SETTING_BYTES];
+    struct slice name = tier_setting_name(topic_id, index, text);
     struct buf value = {0};
 
     topo_cmd_guard(out, v, TOPO_OF_SETTING, name);
@@ -137,9 +147,77 @@ void topo_cmd_tier_state(struct buf *out, const struct topology *v, uint64_t top
         topo_cmd_config_delete(out, name);
         return;
     }
-    encode(next, &value);
+    tier_state_encode(next, &value);
     topo_cmd_config_put(out, name, buf_slice(&value));
     buf_fini(&value);
+}
+
+void tier_topic_encode(const struct topo_topic *t, struct buf *out)
+{
+    buf_put_lslice(out, t->name);
+    buf_put_be32(out, t->partitions);
+    buf_put_be16(out, (uint16_t)t->replication_factor);
+    buf_put_lslice(out, t->configs);
+}
+
+void tier_topic_read(struct reader *r, struct topo_topic *ret)
+{
+    *ret = (struct topo_topic){.name = reader_lslice(r)};
+    ret->partitions = reader_be32(r);
+    ret->replication_factor = (int16_t)reader_be16(r);
+    ret->configs = reader_lslice(r);
+}
+
+bool topo_deleted_tiered_topic(const struct topology *v, uint64_t topic_id, struct topo_topic *ret)
+{
+    char name[TIER_SETTING_BYTES];
+    struct reader r;
+
+    (void)tier_setting_name(topic_id, -1, name);
+    r = reader_of(topo_config(v, name));
+    tier_topic_read(&r, ret);
+    return !r.bad;
+}
+
+struct description_visitor {
+    void (*fn)(uint64_t topic_id, void *arg);
+    void *arg;
+};
+
+static bool visit_description(struct slice name, struct slice value, void *visitor)
+{
+    const struct description_visitor *v = visitor;
+
+    (void)value;
+    if (name.len == ID_DIGITS)
+        v->fn(get_hex(name.data, ID_DIGITS), v->arg);
+    return true;
+}
+
+void topo_each_deleted_tiered_topic(const struct topology *v, void (*fn)(uint64_t topic_id, void *arg),
+                                    void *arg)
+{
+    topo_each_config(v, SLICE_LIT(TIER_SETTING_PREFIX), visit_description,
+                     &(struct description_visitor){fn, arg});
+}
+
+void topo_cmd_forget_tiered_topic(struct buf *out, uint64_t topic_id)
+{
+    char name[TIER_SETTING_BYTES];
+
+    topo_cmd_config_delete(out, tier_setting_name(topic_id, -1, name));
+}
+
+void topo_cmd_topic_adopt(struct buf *out, const struct topo_topic *t, struct slice states)
+{
+    struct buf creation = {0};
+
+    topo_cmd_topic_create(&creation, t);
+    buf_put_u8(out, TOPO_CMD_TOPIC_ADOPT);
+    buf_put_lslice(out, t->name);
+    buf_put_lslice(out, states);
+    buf_put_lslice(out, slice_of(creation.data + 1, creation.len - 1));
+    buf_fini(&creation);
 }
 
 static bool is_set(const struct topo_topic *t, const char *name)

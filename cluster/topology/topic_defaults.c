@@ -59,12 +59,16 @@ static const char *sink_setting(const struct topo_topic *t, char text[TOPO_DEFAU
     return text;
 }
 
-static bool is_spared(const struct topology *v, const struct topo_topic *t)
+bool topo_topic_has_sink(const struct topology *v, const struct topo_topic *t)
 {
     char sink[TOPO_DEFAULTS_NAME];
 
-    return topo_is_capture_target(v, t->name) || topo_config(v, sink_setting(t, sink)).data != NULL ||
-           topo_is_redis_stream(t);
+    return topo_config(v, sink_setting(t, sink)).data != NULL;
+}
+
+static bool is_spared(const struct topology *v, const struct topo_topic *t)
+{
+    return topo_is_capture_target(v, t->name) || topo_topic_has_sink(v, t) || topo_is_redis_stream(t);
 }
 
 static bool inherits(const struct topology *v, const struct topo_topic *t)
@@ -287,13 +291,4 @@ void topo_defaults_share(struct topo_state *s)
         topo_each_node(&s->v, unset_agreed, &a);
     }
     buf_fini(&a.pairs);
-}
-
-void topo_defaults_forget(struct topo_state *s, uint32_t node)
-{
-    struct slice pairs = topo_defaults(&s->v, node);
-    char name[TOPO_DEFAULTS_NAME];
-
-    if (pairs.len != 0)
-        topo_edit_config(s, topo_defaults_name(node, name), SLICE_NONE, pairs);
 }

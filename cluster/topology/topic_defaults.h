@@ -26,6 +26,7 @@ struct slice topo_defaults(const struct topology *v, uint32_t node);
 /* Whether nodes other than the leader use this setting. If so, a multi-node cluster has no per-node values
  * for it. */
 bool topo_default_is_common(struct slice key);
+bool topo_topic_has_sink(const struct topology *v, const struct topo_topic *t);
 /* Computes t->inherited (stored in `space`) and t->spared for that node. */
 void topo_topic_inherit(const struct topology *v, uint32_t node, struct topo_topic *t, struct buf *space);
 

@@ -35,7 +35,7 @@ struct topo_user {
     struct slice foreign_hash;
     struct slice tags; /* "administrator,monitoring" */
     /* Redis' rules as ACL LIST shows them: "on #<SHA-256 of a password> ~* &* +@all"; empty: none were ever set. What stands in front of the first "(" and is no pattern holds for all protocols:
-     * off, nopass and the passwords. The rest is RESP's. */
+     * off and the passwords. The rest is RESP's. */
     struct slice rules;
     struct slice verifiers; /* SCRAM's, the newest first: topo_verifier_next */
     /* It came by RabbitMQ's API or definitions, and has only what it is given in Redis and Kafka. */
@@ -293,6 +293,7 @@ struct topology {
     uint64_t topic_move_index; /* changes whenever a topic partition may have moved; not stored */
     uint64_t topic_changes; /* grows whenever a topic is made, changed or deleted; not stored, so a snapshot sets it back */
     uint64_t topic_deletions; /* the same for deletions alone */
+    uint64_t rule_removals;   /* the same for access rules */
 };
 
 struct topology_store;
@@ -397,7 +398,7 @@ struct topology_change {
  * A proposal is proposed exactly once, on whatever node it is made: it carries a mark (process, sequence) into the Raft log, by which its proposer finds it when it is applied. When the connection to the leader is lost
  * with it, it is asked for again, and the leader knows by the mark whether it has it. When the leader goes, the proposer
  * waits for the first entry of a later term: what has not come by then is lost for certain and is proposed again. It is answered when this node has applied it (its own view shows it) and, rule 17, every node that is
- * not fenced has. Bound: TOPOLOGY_PROPOSE_MS, which starts again while it waits for admission behind proposals that succeed. After that ERR_NO_LEADER says that it was surely not proposed, ERR_TIMEOUT that its outcome is unknown: then declaring, binding, unbinding and configs may simply be
+ * not fenced has. Bound: TOPOLOGY_PROPOSE_MS, which starts again while it waits for admission behind proposals that succeed, and which lasts at least one lease after it was applied. After that ERR_NO_LEADER says that it was surely not proposed, ERR_TIMEOUT that its outcome is unknown: then declaring, binding, unbinding and configs may simply be
  * repeated, and who creates or deletes may find it done (ERR_EXISTS, ERR_NOT_FOUND). */
 #define TOPOLOGY_PROPOSE_MS 5000
 struct topology_proposal {
@@ -483,6 +484,10 @@ void topology_give_up_leading(struct topology_store *t, uint32_t timeout_ms);
 /* Any thread: this node's process is known to be gone ("connection refused", never a timeout alone). If it is the controller, this node stands for election without waiting for the
  * election timeout; those who still hear it refuse. */
 void topology_node_gone(struct topology_store *t, uint32_t node_id);
+/* How long a lease can last on any clock. Changes wait that long for a node that was fenced early. On the control worker. */
+void topology_set_lease_wait(struct topology_store *t, uint32_t ms);
+/* That start of the node no longer trusts its view, so changes need not wait for its lease. On the control worker. */
+void topology_note_stopping(struct topology_store *t, uint32_t node_id, uint64_t node_epoch);
 /* On the controller's control worker: no heartbeat that a former controller answered was sent after this time (clock_mono_us). */
 uint64_t topology_last_contact(const struct topology_store *t);
 /* The store takes part no more and leaves the bus alone: what others asked of it is answered, what is proposed from now on is answered by topology_close. Not on a worker; before bus_close, while the workers run. */

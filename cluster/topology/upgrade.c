@@ -109,5 +109,6 @@ void topo_migrate_defaults(struct topo_state *s)
     if (was_formed_below(&s->v, DELETED_USERS_LEVEL))
         topo_each_rule_of(&s->v, SLICE_NONE, mark_principal_without_account, s);
     shorten_default_timers(s);
+    topo_migrate_access(s);
     s->v.defaults_level = STORED_DEFAULTS_LEVEL;
 }

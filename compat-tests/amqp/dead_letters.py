@@ -210,12 +210,13 @@ def a_stream_takes_letters(t):
 
 @test
 def without_its_exchange_a_letter_is_dropped(t):
-    def attempt(ch):
-        dlx = unique("x")
-        q = queue_of(ch, True, arguments=args(x_dead_letter_exchange=dlx))
+    def attempt(ch, pause):
+        dlx, more = unique("x"), dict(x_queue_type="quorum", x_dead_letter_strategy="at-most-once")
+        q = queue_of(ch, True, arguments=args(x_dead_letter_exchange=dlx, **more))
         publish(ch, q, b"lost")
         reject(ch, q)
         same(counts(ch, q)[0], 0)
+        time.sleep(pause)
         ch.exchange_declare(dlx, "fanout")
         dead = bound(ch, dlx, "")
         publish(ch, q, b"found")
@@ -223,7 +224,7 @@ def without_its_exchange_a_letter_is_dropped(t):
         return bodies(ch, dead, 1) == [b"found"]
 
     with Opened(t) as ch:
-        assert any(attempt(ch) for _ in range(3))  # nothing tells when a letter has been routed
+        assert any(attempt(ch, pause) for pause in (0, 0.3, 3))  # nothing tells when a letter has been routed
 
 
 @test

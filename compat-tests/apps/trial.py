@@ -57,7 +57,8 @@ def main(doc: str | None, here: str, program: Callable[[Packages], list[str] | N
         finally:
             peer.stop()
     else:
-        node = Gomsgd(os.path.join(build, "gomsgd"))
+        # The management API gets a user with a password, while the applications log in as guest.
+        node = Gomsgd(os.path.join(build, "gomsgd"), ["--security.trust_loopback=true"])
         try:
             node.start()
             if protocol == "amqp":

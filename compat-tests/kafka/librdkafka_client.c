@@ -415,6 +415,15 @@ static void acls_are_made_listed_enforced_and_deleted(const struct compat_target
         EXPECT_INT(n, 1);
         (void)rd_kafka_DeleteAcls_result_response_matching_acls(deleted[0], &n);
         EXPECT_INT(n, 1);
+
+        /* In GoMsg, deleting the last ACL does not open the topic. */
+        rd_kafka_event_destroy(e);
+        rd_kafka_AclBinding_destroy(acl);
+        acl = rd_kafka_AclBinding_new(RD_KAFKA_RESOURCE_TOPIC, topic, RD_KAFKA_RESOURCE_PATTERN_LITERAL, "User:*", "*",
+                                      RD_KAFKA_ACL_OPERATION_ALL, RD_KAFKA_ACL_PERMISSION_TYPE_ALLOW, err, sizeof(err));
+        rd_kafka_CreateAcls(rk, &acl, 1, NULL, q);
+        e = admin_answer(q);
+        EXPECT_INT(rd_kafka_event_error(e), 0);
     }
     rd_kafka_event_destroy(e);
     rd_kafka_AclBinding_destroy(acl);

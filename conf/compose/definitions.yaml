@@ -2,4 +2,4 @@
 users:
   - name: app
     password_file: /run/secrets/app-password
-    tags: [administrator]
+    tags: [management] # for the console

@@ -8,7 +8,7 @@ rule_files:
 
 scrape_configs:
   - job_name: gomsg
-    # Remote scraping needs a user with the monitoring tag.
+    # Log in with the monitoring tag, unless Prometheus is local and no user has a password.
     # basic_auth: {username: prometheus, password_file: /etc/prometheus/gomsg.password}
     static_configs:
       - targets: ["127.0.0.1:15672"] # every node

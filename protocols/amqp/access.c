@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cluster/login/tokens.h"
 #include "cluster/topology/acl/audit.h"
+#include "cluster/topology/acl/queue_sources.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
@@ -46,9 +47,28 @@ static struct access_verdict decide(struct amqp_session *s, struct access_reques
     return access_decide(rights, v, q);
 }
 
+static bool is_withheld(const struct queue_source *source, void *session)
+{
+    struct amqp_session *s = session;
+    const struct topology *v = amqp_session_view(s);
+
+    return access_withholds_source(access_cache_get(&s->aw->rights, v, amqp_principal(s)), v, source, s->host,
+                                   !s->visit && login_is_local(&s->login));
+}
+
+/* A binding outlives the rights of its creator. So a queue that may hold keys or topology events can be read only
+ * by a user that could bind to their exchange now. */
+static bool has_withheld_source(struct amqp_session *s, struct slice name)
+{
+    const struct topo_queue *queue = topo_queue_find(amqp_session_view(s), s->vhost, name);
+
+    return queue != NULL && topo_queue_has_source(amqp_session_view(s), queue, is_withheld, s);
+}
+
 static bool ask(struct amqp_session *s, struct access_request *q)
 {
-    bool allowed = s->all_rights || decide(s, q).allowed;
+    bool reads_queue = q->kind == RULE_QUEUE && q->operations == MAY_READ;
+    bool allowed = s->all_rights || (decide(s, q).allowed && !(reads_queue && has_withheld_source(s, q->name)));
 
     if (!allowed)
         audit_refusal(s->conn, s->user, q);
@@ -102,11 +122,10 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
     return false;
 }
 
-bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue)
+static bool may_use_topic(struct amqp_session *s, uint32_t operation, const struct topo_queue *queue)
 {
-    struct amqp_session *s = ch->session;
     const struct topology *v = amqp_session_view(s);
-    char name[TOPO_STREAM_NAME_MAX], text[AMQP_RS_MAX];
+    char name[TOPO_STREAM_NAME_MAX];
     struct access_request q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
 
     q.name = topo_stream_topic_name(queue->vhost, queue->name, name);
@@ -115,8 +134,19 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
         access_decide(access_cache_get(&s->aw->rights, v, amqp_principal(s)), v, &q).allowed)
         return true;
     audit_refusal(s->conn, s->user, &q);
-    amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to topic '%.*s' of %s refused for user '%.*s'", SLICE_FMT(q.name),
-              amqp_rs(text, AMQP_QUEUE, queue->name, queue->vhost), SLICE_FMT(s->user));
+    return false;
+}
+
+bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue)
+{
+    char name[TOPO_STREAM_NAME_MAX], text[AMQP_RS_MAX];
+    struct slice topic;
+
+    if (may_use_topic(ch->session, operation, queue))
+        return true;
+    topic = topo_stream_topic_name(queue->vhost, queue->name, name);
+    amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to topic '%.*s' of %s refused for user '%.*s'", SLICE_FMT(topic),
+              amqp_rs(text, AMQP_QUEUE, queue->name, queue->vhost), SLICE_FMT(ch->session->user));
     return false;
 }
 
@@ -148,51 +178,19 @@ bool amqp_letters_permitted(struct amqp_worker *aw, const struct topo_queue *tar
     /* The sender may have had a token without access to keys. The topology does not list such users. */
     if (logins_use_scopes(aw->front->o.logins) && key_bridge_any(v, &q, NULL, NULL))
         return access_is_granted(access_cache_get(&aw->rights, v, USER_RELAY), v, &q);
-    return (v->rules.count == 0 && !v->had_confined) ||
-           access_decide(access_cache_get(&aw->rights, v, USER_RELAY), v, &q).allowed;
+    return access_decide(access_cache_get(&aw->rights, v, USER_RELAY), v, &q).allowed;
 }
 
 bool amqp_consumer_permitted(const struct amqp_consumer *c)
 {
     struct amqp_session *s = c->channel->session;
-    const struct topo_queue *queue = topo_queue_by_id(amqp_session_view(s), c->channel->sources[c->source].queue_id);
+    const struct topo_queue *queue = amqp_consumer_queue(c);
     struct access_request q;
 
     if (queue == NULL)
         return true;
     q = question(s, AMQP_READ, AMQP_QUEUE, queue->name);
-    return ask(s, &q);
-}
-
-/* A consumer that merely lost its permission goes on until connection.update-secret, as in RabbitMQ. */
-static void end_if_denied(struct amqp_channel *ch, uint64_t queue_id)
-{
-    const struct topo_queue *queue = topo_queue_by_id(amqp_session_view(ch->session), queue_id);
-    struct access_request q;
-    struct access_verdict d;
-
-    if (queue == NULL || (queue->stream && !amqp_stream_permitted(ch, MAY_READ, queue)))
-        return;
-    q = question(ch->session, AMQP_READ, AMQP_QUEUE, queue->name);
-    d = decide(ch->session, &q);
-    if (!d.allowed && d.rule != NULL)
-        (void)amqp_permitted(ch, AMQP_READ, AMQP_QUEUE, queue->name);
-}
-
-void amqp_end_denied_consumers(struct amqp_session *s)
-{
-    const struct topology *v = amqp_session_view(s);
-
-    if ((v->rules.count == 0 && !v->had_confined && s->scoped.len == 0) || v->rights_index == s->rights_index)
-        return;
-    s->rights_index = v->rights_index;
-    for (uint32_t i = 0; i < s->channel_count; i++) {
-        struct amqp_channel *ch = s->channels[i];
-
-        for (uint32_t k = 0; k < ch->source_cap && ch->state == AMQP_CHANNEL_OPEN; k++)
-            if (ch->sources[k].used && ch->sources[k].consumer != NULL)
-                end_if_denied(ch, ch->sources[k].queue_id);
-    }
+    return ask(s, &q) && (!queue->stream || may_use_topic(s, MAY_READ, queue));
 }
 
 /* False: q->name is the key that is refused. */
@@ -244,9 +242,29 @@ bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struc
     return x == NULL || !amqp_routes_by_topic(x) || keys_permitted(ch, p, exchange, routing_key, headers);
 }
 
+/* Without a key of their own, dead letters keep whichever key their publisher chose. */
+static bool all_keys_permitted(struct amqp_channel *ch, struct slice exchange)
+{
+    struct amqp_session *s = ch->session;
+    struct access_request q = {.kind = RULE_ROUTING_KEY, .operations = MAY_WRITE, .name = RULE_ANY,
+                               .vhost = s->vhost, .exchange = exchange, .host = s->host};
+    char text[AMQP_RS_MAX];
+
+    if (s->all_rights ||
+        access_allows_all_routing_keys(access_cache_get(&s->aw->rights, amqp_session_view(s), amqp_principal(s)), &q))
+        return true;
+    audit_refusal(s->conn, s->user, &q);
+    amqp_fail(ch, AMQP_ACCESS_REFUSED, "write access to all topics in %s refused for user '%.*s': set x-dead-letter-routing-key",
+              amqp_rs(text, AMQP_EXCHANGE, exchange, s->vhost), SLICE_FMT(s->user));
+    return false;
+}
+
 bool amqp_letter_key_permitted(struct amqp_channel *ch, struct slice exchange, struct slice routing_key)
 {
     const struct topo_exchange *x = topo_exchange_find(amqp_session_view(ch->session), ch->session->vhost, exchange);
 
-    return (x != NULL && !amqp_routes_by_topic(x)) || keys_permitted(ch, AMQP_WRITE, exchange, routing_key, SLICE_NONE);
+    if (x != NULL && !amqp_routes_by_topic(x))
+        return true;
+    return routing_key.data == NULL ? all_keys_permitted(ch, exchange)
+                                    : keys_permitted(ch, AMQP_WRITE, exchange, routing_key, SLICE_NONE);
 }

@@ -59,6 +59,8 @@ void amqp_front_free(struct amqp_front *f);
 void amqp_front_set_limits(struct amqp_front *f, const struct amqp_limits *limits); /* any thread */
 /* Nothing is sent to other nodes any more: on the main thread, while the workers run, before bus_close. Connections stay. Does nothing for a node alone. */
 void amqp_front_leave_cluster(struct amqp_front *f);
+/* Makes each worker recheck its consumers before it handles later mail from this thread. */
+void amqp_front_rights_changed(struct amqp_front *f);
 const struct conn_ops *amqp_front_ops(const struct amqp_front *f);
 /* A queue_table_options.ask_claims for queues of this partition. f NULL is fine. */
 bool amqp_front_ask_claims(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened);

@@ -256,15 +256,22 @@ static void tell_asker(struct amqp_session *s, int err, struct slice rest)
     amqp_session_continue(s);
 }
 
+static void consumer_is_gone(struct amqp_attachment *a);
+
 /* The first operation is over. */
 static void finish_op(struct amqp_remote *q, int err, struct slice rest)
 {
     struct remote_op *op = LIST_ENTRY(q->ops.next, struct remote_op, node);
     struct amqp_session *asker = op->asker;
     struct amqp_attachment *ended = op->last ? op->attachment : NULL;
+    struct amqp_attachment *cancelled = op->cancels ? op->attachment : NULL;
 
     list_remove(&op->node);
     op_free(op);
+    if (cancelled != NULL) {
+        cancelled->cancelling = false;
+        consumer_is_gone(cancelled);
+    }
     if (ended != NULL)
         attachment_free(ended);
     if (asker != NULL)
@@ -344,6 +351,8 @@ static void send_op(struct amqp_remote *q, struct remote_op *op, uint32_t node, 
         break;
     case BUS_QUEUE_CONTROL:
         buf_put_u8(text, op->what);
+        if (op->what & FORWARD_CLOSE_IF)
+            buf_put_be32(text, op->hold_epoch);
         break;
     default:
         UNREACHABLE();
@@ -532,7 +541,8 @@ static void consumer_is_gone(struct amqp_attachment *a)
         return;
     ch = c->channel;
     s = ch->session;
-    if (amqp_session_deletes(s, a->remote->queue_id)) /* the tick comes again */
+    /* Its basic.consume or the deletion is answered first; the tick comes again. */
+    if ((s->wait != NULL && s->wait->consumer == c) || amqp_session_deletes(s, a->remote->queue_id))
         return;
     if (s->conn != NULL && s->capabilities & AMQP_CAP_CANCEL_NOTIFY && ch->state == AMQP_CHANNEL_OPEN && s->state == AMQP_RUNNING)
         amqp_put_basic_cancel(conn_out(s->conn), ch->number, &(struct amqp_basic_cancel){c->tag, true});
@@ -817,6 +827,8 @@ int amqp_remote_control(struct amqp_session *s, const struct topo_queue *q, uint
     remote = remote_get(s->aw, q->id, q->partition, q->exclusive ? q->owner_node : 0, topo_queue_is_on_disk(q));
     op = op_new(remote, BUS_QUEUE_CONTROL, 0, NULL);
     op->what = what;
+    if (what & FORWARD_CLOSE_IF)
+        op->hold_epoch = s->wait->hold_epoch;
     return ask_behind_publishes(s, remote, op);
 }
 
@@ -894,6 +906,18 @@ int amqp_remote_consumer_stop(struct amqp_consumer *c)
     if (s->wait != NULL && s->wait->asked)
         return answer_of(s, &err, &answer);
     return ask(s, a->remote, op_new(a->remote, BUS_QUEUE_DETACH, 0, a));
+}
+
+void amqp_remote_consumer_revoke(struct amqp_consumer *c)
+{
+    struct amqp_attachment *a = c->remote;
+
+    if (!a->no_ack) {
+        consumer_is_gone(a);
+    } else if (!a->cancelling) {
+        a->cancelling = true;
+        op_new(a->remote, BUS_QUEUE_DETACH, 0, a)->cancels = true;
+    }
 }
 
 /* What a consumer without acknowledgements is owed it gets before its end, however much waits to be sent. */

@@ -2,6 +2,7 @@
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
+#include "protocols/amqp/deleted_target.h"
 #include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/streams/stream.h"
@@ -346,6 +347,8 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, struct amq
                               .failures = 0,
                               .priority = p->priority,
                               .may_overshoot = false,
+                              .ignores_limit = false,
+                              .keeps_head = (s->capabilities & AMQP_CAP_KEEP_HEAD) != 0,
                               .cannot_wait = amqp_batch_cannot_wait(s),
                               .promised = b->transaction != NULL,
                               .expiration_ms = p->expiration_ms};
@@ -485,8 +488,9 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, struct amqp_b
             last_id = op->queue_id;
             err = 0;
             q = op->kind == AMQP_OP_PUBLISH ? amqp_queue_enter(s, t, last_id, &err) : queue_find(t, last_id);
-            /* A queue that was deleted meanwhile counts as having taken the message (rule 16). */
-            if (q == NULL && op->kind == AMQP_OP_PUBLISH && err != ERR_NOT_FOUND)
+            if (q == NULL && op->kind == AMQP_OP_PUBLISH && err == ERR_NOT_FOUND)
+                amqp_op_missed(b, op);
+            else if (q == NULL && op->kind == AMQP_OP_PUBLISH)
                 amqp_publish_refused(s, op, err);
         }
         if (op->kind == AMQP_OP_SETTLE)
@@ -584,7 +588,7 @@ static bool all_done(const struct amqp_batch *b, const struct amqp_batch_part *p
     return true;
 }
 
-/* Before anything of a part is executed: 0, or ERR_PARKED when a queue it publishes to is being opened. */
+/* Before anything of a part is executed: 0, or ERR_PARKED when a queue it publishes to is being opened or deleted. */
 static int await_queues(struct amqp_session *s, const struct amqp_batch *b, const struct amqp_batch_part *part, struct partition_guard *g)
 {
     uint64_t last_id = 0;

@@ -31,6 +31,7 @@ struct amqp_publish {
     struct amqp_channel *channel;
     uint64_t confirm; /* its number, 0: not confirming */
     struct slice exchange, routing_key, properties, body;
+    bool mandatory, has_one_target; /* for deleted_target.h */
     bool persistent; /* its confirm waits for the commit of each queue on disk */
     uint8_t priority;
     int64_t expiration_ms;

@@ -5,6 +5,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/match.h"
 #include "cluster/topology/compare_and_set.h"
+#include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/exchanges/event_exchange.h"
 #include "protocols/amqp/exchanges/recent_history.h"
 #include "protocols/amqp/exchanges/plugins.h"
@@ -255,7 +256,7 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
         missing_kind = AMQP_EXCHANGE;
     }
     if (missing.data != NULL && !add) { /* nothing is bound there: done, since RabbitMQ 3.2 */
-        *ret_done = true;
+        *ret_done = amqp_view_is_current(s);
         return 0;
     }
     if (missing.data != NULL)
@@ -285,7 +286,7 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     if (add) {
         (void)use_twin_args(v, &binding);
     } else if (unbinds_twins && !use_twin_args(v, &binding)) {
-        *ret_done = true;
+        *ret_done = amqp_view_is_current(s);
         return 0;
     }
     if (add && !amqp_binding_check(x, &binding, &why))

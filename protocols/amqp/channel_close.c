@@ -9,6 +9,7 @@
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/remote.h"
+#include "queue/deletion.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/tx.h"
 
@@ -163,7 +164,7 @@ static int end_local_consumers(struct amqp_channel *ch, const struct unsettled *
         struct amqp_consumer *c = LIST_ENTRY(n, struct amqp_consumer, node);
         uint16_t source = c->source;
         struct partition_guard g;
-        const struct queue *q;
+        struct queue *q;
         int err;
 
         if (c->remote != NULL)
@@ -177,7 +178,7 @@ static int end_local_consumers(struct amqp_channel *ch, const struct unsettled *
         }
         q = c->qc.queue;
         amqp_consumer_detach(c, worker_wall_ms(s->aw->worker));
-        if (by_client && q != NULL && queue_has_ended(q))
+        if (by_client && q != NULL && queue_join_deletion(q))
             s->ended_queue = queue_id(q);
         requeue_source(ch, source, u, g.p);
         (void)partition_leave(&g);

@@ -19,6 +19,8 @@ int amqp_channels_drain(
     struct amqp_session *s); /* closing channels, or all on connection close; ERR_PARKED: retry */
 /* Handles the connection's pending exceptions by writing their close methods. */
 void amqp_failures_flush(struct amqp_session *s);
+/* For replies that rely on an object's absence; NOT_FOUND checks it itself. False: the connection was failed. */
+bool amqp_view_is_current(struct amqp_session *s);
 /* Logs a connection that ends without the close handshake. `reason` is an ERR_*. */
 void amqp_log_lost_connection(const struct amqp_session *s, int reason);
 /* Call before a synchronous reply (rule 8). Later output waits until this channel's acks are committed.

@@ -70,7 +70,8 @@ static void read_capabilities(struct amqp_session *s, struct slice client_proper
         uint8_t bit;
     } known[] = {{"authentication_failure_close", AMQP_CAP_AUTH_FAILURE_CLOSE},
                  {"connection.blocked", AMQP_CAP_BLOCKED},
-                 {"consumer_cancel_notify", AMQP_CAP_CANCEL_NOTIFY}};
+                 {"consumer_cancel_notify", AMQP_CAP_CANCEL_NOTIFY},
+                 {"gomsg.keep_head", AMQP_CAP_KEEP_HEAD}};
     struct amqp_value capabilities, v;
 
     if (!amqp_table_find(client_properties, "capabilities", &capabilities) || capabilities.type != 'F')
@@ -89,6 +90,8 @@ static int login_refused(struct amqp_session *s, struct slice mechanism)
 
     amqp_count(&s->aw->count.login_failures, 1);
     s->method = 0;
+    if (!amqp_view_is_current(s)) /* the user or its password may be new */
+        return 0;
     if (s->capabilities & AMQP_CAP_AUTH_FAILURE_CLOSE) {
         amqp_connection_fail(s, AMQP_ACCESS_REFUSED, "Login was refused using authentication mechanism %.*s%s%s",
                              SLICE_FMT(mechanism), advice == NULL ? ". " : ": ",
@@ -214,12 +217,14 @@ static bool vhost_allowed(struct amqp_session *s, struct slice vhost)
     const struct topology *v = amqp_session_view(s);
 
     if (topo_vhost_find(v, vhost) == NULL) {
-        amqp_connection_fail(s, AMQP_NOT_ALLOWED, "vhost %.*s not found", SLICE_FMT(vhost));
+        if (amqp_view_is_current(s))
+            amqp_connection_fail(s, AMQP_NOT_ALLOWED, "vhost %.*s not found", SLICE_FMT(vhost));
         return false;
     }
     if (!amqp_may_enter(s, vhost)) {
-        amqp_connection_fail(s, AMQP_NOT_ALLOWED, "access to vhost '%.*s' refused for user '%.*s'",
-                             SLICE_FMT(vhost), SLICE_FMT(s->user));
+        if (amqp_view_is_current(s))
+            amqp_connection_fail(s, AMQP_NOT_ALLOWED, "access to vhost '%.*s' refused for user '%.*s'",
+                                 SLICE_FMT(vhost), SLICE_FMT(s->user));
         return false;
     }
     return true;

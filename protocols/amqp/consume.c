@@ -11,7 +11,7 @@
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/streams/stream.h"
-#include "queue/dead_letters.h"
+#include "queue/deletion.h"
 
 #define CONSUMERS_PER_CHANNEL_MAX 16384
 
@@ -228,7 +228,7 @@ int amqp_on_basic_cancel(struct amqp_channel *ch, const struct amqp_basic_cancel
         id = c->qc.queue_id;
         amqp_consumer_detach(c, worker_wall_ms(s->aw->worker));
         q = queue_find(partition_queues(g.p), id);
-        unused = q != NULL && queue_consumers(q) == 0 && !queue_has_dead_letters(q); /* else it ends when they have left */
+        unused = q != NULL && queue_consumers(q) == 0 && queue_join_deletion(q);
         (void)partition_leave(&g);
         tq = topo_queue_by_id(amqp_session_view(s), id);
         if (unused && tq != NULL && tq->auto_delete && !m->nowait)
@@ -246,9 +246,11 @@ static int cancel_and_tell(struct amqp_consumer *c)
     uint8_t tag[UINT8_MAX];
     struct amqp_basic_cancel m = {slice_of(memcpy(tag, c->tag.data, c->tag.len), c->tag.len), true};
 
-    if (c->remote != NULL)
-        amqp_remote_consumer_end(c);
-    else if (amqp_on_basic_cancel(ch, &m) == AMQP_AGAIN)
+    if (c->remote != NULL) {
+        amqp_remote_consumer_revoke(c);
+        return 0;
+    }
+    if (amqp_on_basic_cancel(ch, &m) == AMQP_AGAIN)
         return AMQP_AGAIN;
     if (ch->session->state == AMQP_RUNNING && ch->session->capabilities & AMQP_CAP_CANCEL_NOTIFY)
         amqp_put_basic_cancel(conn_out(ch->session->conn), ch->number, &m);

@@ -19,6 +19,11 @@ void amqp_channel_wake(struct amqp_channel *ch);
 uint32_t amqp_consumer_share(const struct amqp_consumer *c);
 void amqp_consumer_served(struct amqp_consumer *c); /* moves it to the end of the round-robin order */
 
+/* NULL if the queue was deleted. */
+static inline const struct topo_queue *amqp_consumer_queue(const struct amqp_consumer *c)
+{
+    return topo_queue_by_id(amqp_session_view(c->channel->session), c->channel->sources[c->source].queue_id);
+}
 bool amqp_consumer_permitted(const struct amqp_consumer *c); /* its user may still read its queue */
 int amqp_cancel_unpermitted(struct amqp_session *s);         /* 0, or AMQP_AGAIN: it was parked */
 

@@ -143,7 +143,7 @@ static bool serve(struct amqp_consumer *c, int64_t now_ms)
         amqp_remote_adopt(ch, c->source);
         return false;
     }
-    if (c->qc.cancelled) {
+    if (c->qc.cancelled || c->revoked) {
         cancelled(c, now_ms);
         return false;
     }
@@ -229,7 +229,7 @@ static void served_by_another(struct amqp_worker *aw, struct amqp_consumer *c)
     }
     if (err == 0 && c->qc.lost)
         amqp_remote_adopt(c->channel, c->source);
-    else if (err == 0 && c->qc.cancelled)
+    else if (err == 0 && (c->qc.cancelled || c->revoked))
         cancelled(c, worker_wall_ms(aw->worker));
     else
         list_push_back(&aw->later, &c->ready);
@@ -306,7 +306,7 @@ void amqp_deliver_turn(struct amqp_worker *aw)
 
         if (GM_UNLIKELY(c->remote != NULL))
             amqp_remote_consumer_serve(c);
-        else if (GM_UNLIKELY(c->stream != NULL) && c->qc.cancelled)
+        else if (GM_UNLIKELY(c->stream != NULL) && (c->qc.cancelled || c->revoked))
             cancelled(c, worker_wall_ms(aw->worker));
         else if (GM_UNLIKELY(c->stream != NULL))
             amqp_stream_serve(c);

@@ -90,6 +90,15 @@ int amqp_connection_fail(struct amqp_session *s, unsigned code, const char *fmt,
     return 0;
 }
 
+/* Clients reconnect after CONNECTION_FORCED, and may then reach another node. */
+bool amqp_view_is_current(struct amqp_session *s)
+{
+    if (partitions_view_is_current(s->front->o.partitions))
+        return true;
+    amqp_connection_fail(s, AMQP_CONNECTION_FORCED, VIEW_OUTDATED);
+    return false;
+}
+
 int amqp_fail(struct amqp_channel *ch, unsigned code, const char *fmt, ...)
 {
     struct amqp_session *s = ch->session;
@@ -97,6 +106,8 @@ int amqp_fail(struct amqp_channel *ch, unsigned code, const char *fmt, ...)
     va_list ap;
     size_t n;
 
+    if ((code == AMQP_NOT_FOUND || code == AMQP_ACCESS_REFUSED) && !amqp_view_is_current(s))
+        return 0;
     va_start(ap, fmt);
     n = reply_text(text, code, fmt, ap);
     va_end(ap);

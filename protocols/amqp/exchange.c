@@ -1,5 +1,6 @@
 /* Class exchange: declare, delete, bind, unbind. */
 #include "cluster/topology/commands.h"
+#include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/queues.h"
@@ -153,7 +154,7 @@ int amqp_on_exchange_delete(struct amqp_channel *ch, const struct amqp_exchange_
         return 0;
     /* An absent one counts as deleted, since RabbitMQ 3.2. */
     if (done || topo_exchange_find(amqp_session_view(s), s->vhost, name) == NULL) {
-        if (!m->nowait)
+        if ((done || amqp_view_is_current(s)) && !m->nowait)
             amqp_put_exchange_delete_ok(conn_out(s->conn), ch->number, &(struct amqp_exchange_delete_ok){});
         return 0;
     }

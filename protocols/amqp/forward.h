@@ -7,7 +7,7 @@
  *     DETACH     u64 consumer
  *     SETTLE     uvarint n, n x (u64 consumer | u8 how | uvarint k, k x handle)
  *     GET        u64 consumer
- *     CONTROL    u8 what
+ *     CONTROL    u8 what | u32 hold epoch, with FORWARD_CLOSE_IF
  *   request, leader to gateway
  *     DELIVER    u64 consumer | u32 generation | uvarint n, n x (u64 offset and flags | u32 size | u8 redelivered | content)
  *     GONE       u64 consumer | u32 generation | u8 why
@@ -18,7 +18,7 @@
  *     ATTACH     u64 queue_began_at | u8 handed over, unless the former is 0
  *     DETACH     u32 consumers that are left
  *     GET        u8 found | u32 ready | u64 offset and flags | u32 size | u8 redelivered | content
- *     CONTROL    u64 ready, or purged | u32 consumers; to FORWARD_PEEK: messages, to the end
+ *     CONTROL    u64 ready, or purged | u32 consumers | i32 leader epoch, to FORWARD_CLOSE_IF; to FORWARD_PEEK: messages, to the end
  *
  *   message    u8 flags: 1 persistent, 2 expires, 4 has a priority, 32 blind keys, 128 has a filter | uvarint ms (2) | u8 priority (4) | uvarint exchange (128) | lslice (32) | content
  *   content    lslice exchange | lslice routing key | lslice properties | lslice body
@@ -35,6 +35,7 @@ enum forward_flag {
     FORWARD_NO_ACK = 4,    /* ATTACH, GET */
     FORWARD_NO_FSYNC = 4,  /* SETTLE: answer at ack level quorum */
     FORWARD_EXCLUSIVE = 8, /* ATTACH: the only consumer */
+    FORWARD_KEEP_HEAD = 8, /* PUBLISH: queue_message.keeps_head */
     FORWARD_HOLD = 16,     /* ATTACH: only to hold deliveries (basic.get, a cancelled consumer) */
     FORWARD_REQUEUE = 32,  /* DETACH: what it holds is ready again */
     FORWARD_NEW = 64,      /* ATTACH: a consumer that has never been attached */
@@ -52,7 +53,8 @@ enum forward_status {
 };
 
 enum forward_control { FORWARD_COUNTS, FORWARD_TOUCH /* counts, as a declaration asks for */, FORWARD_PURGE, FORWARD_PEEK /* of a history */,
-                       FORWARD_CONTENT /* counts with queue_waiting_count */ };
+                       FORWARD_CONTENT /* counts with queue_waiting_count */,
+                       FORWARD_CLOSE_IF = 8 /* plus conditions: queue_close_if */ };
 enum forward_gone { FORWARD_DELETED, FORWARD_ATTACH_ANEW };
 
 struct forward_head {

@@ -5,6 +5,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/keep_unacked_on_failover.h"
 #include "protocols/amqp/connection_limits.h"
+#include "protocols/amqp/inbound_backlog.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
@@ -90,6 +91,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
     mutex_init(&f->unowned.mutex);
     amqp_ids_init(&f->replies);
     f->usage = amqp_usage_new(f);
+    amqp_inbound_init(f);
     f->workers = mem_calloc(workers_count(options->workers), sizeof(*f->workers));
     for (unsigned i = 0; i < workers_count(options->workers); i++)
         amqp_worker_init(&f->workers[i], f, workers_get(options->workers, i));
@@ -149,6 +151,7 @@ void amqp_front_free(struct amqp_front *f)
     buf_fini(&f->unowned.seen);
     amqp_ids_fini(&f->replies);
     amqp_usage_free(f->usage);
+    amqp_inbound_fini(f);
     buf_fini(&f->server_properties);
     MAGIC_FINI(f, AMQP_FRONT_MAGIC);
     mem_free(f);

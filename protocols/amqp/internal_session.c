@@ -59,7 +59,7 @@ static void open_session(struct worker *w, void *arg)
     s->all_rights = who->all_rights;
     s->frame_max = AMQP_INTERNAL_SESSION_FRAME_MAX;
     s->channel_max = 1;
-    s->capabilities = AMQP_CAP_CANCEL_NOTIFY;
+    s->capabilities = AMQP_CAP_CANCEL_NOTIFY | (who->keep_head ? AMQP_CAP_KEEP_HEAD : 0);
     s->state = AMQP_RUNNING;
     if (!amqp_may_enter(s, s->vhost))
         amqp_connection_fail(s, AMQP_ACCESS_REFUSED, "access to vhost '%.*s' refused for user '%.*s'",

@@ -18,6 +18,7 @@ struct amqp_internal_client {
     const struct sockaddr_storage *address; /* NULL for the control socket */
     bool is_ctl;                            /* the address is that of gomsgctl, not of an HTTP client */
     bool all_rights;                        /* skips authorization */
+    bool keep_head;                         /* AMQP_CAP_KEEP_HEAD */
 };
 
 struct amqp_internal_session {

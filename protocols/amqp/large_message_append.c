@@ -6,7 +6,9 @@
 #include "base/thread.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
+#include "protocols/amqp/deleted_target.h"
 #include "protocols/amqp/exchanges/plugins.h"
+#include "queue/deletion.h"
 
 #define RETRY_US 200 /* while the partition is locked */
 
@@ -37,7 +39,9 @@ struct amqp_offload {
 static bool has_queues(const struct amqp_offload *a, const struct queue_table *t)
 {
     for (uint32_t i = 0; i < a->count; i++) {
-        if (queue_find(t, a->all[i].queue_id) == NULL)
+        const struct queue *q = queue_find(t, a->all[i].queue_id);
+
+        if (q == NULL || queue_awaits_deletion(q))
             return false;
     }
     return true;
@@ -99,7 +103,6 @@ static void done(struct bg_job *job)
     amqp_session_continue(a->session);
 }
 
-/* A queue that was deleted counts as having taken the message (rule 16). */
 static bool takes(struct amqp_session *s, struct queue_table *t, struct amqp_op *op)
 {
     int err;
@@ -108,7 +111,9 @@ static bool takes(struct amqp_session *s, struct queue_table *t, struct amqp_op 
         return false;
     if (amqp_queue_enter(s, t, op->queue_id, &err) != NULL)
         return true;
-    if (err != ERR_NOT_FOUND)
+    if (err == ERR_NOT_FOUND)
+        amqp_op_missed(s->batch, op);
+    else
         amqp_publish_failed(s->batch, op, err);
     op->kind = AMQP_OP_DONE;
     return false;
@@ -119,22 +124,23 @@ static void add(struct amqp_offload *a, const struct amqp_batch *b, uint32_t op)
     const struct amqp_publish *p = &b->publishes[b->ops[op].item];
     struct pending_write *w = &a->all[a->count++];
 
-    *w =
-        (struct pending_write){.op = op,
-                               .queue_id = b->ops[op].queue_id,
-                               .body = p->body,
-                               .offset = INT64_MAX,
-                               .needs_replicas = p->persistent && (p->confirm != 0 || b->transaction != NULL),
-                               .message = {.exchange = p->exchange,
-                                           .routing_key = p->routing_key,
-                                           .properties = p->properties,
-                                           .blind_keys = p->blind_keys,
-                                           .body = &w->body,
-                                           .body_count = 1,
-                                           .cannot_wait = amqp_batch_cannot_wait(p->channel->session),
-                                           .persistent = p->persistent,
-                                           .priority = p->priority,
-                                           .expiration_ms = p->expiration_ms}};
+    *w = (struct pending_write){
+        .op = op,
+        .queue_id = b->ops[op].queue_id,
+        .body = p->body,
+        .offset = INT64_MAX,
+        .needs_replicas = p->persistent && (p->confirm != 0 || b->transaction != NULL),
+        .message = {.exchange = p->exchange,
+                    .routing_key = p->routing_key,
+                    .properties = p->properties,
+                    .blind_keys = p->blind_keys,
+                    .body = &w->body,
+                    .body_count = 1,
+                    .keeps_head = (p->channel->session->capabilities & AMQP_CAP_KEEP_HEAD) != 0,
+                    .cannot_wait = amqp_batch_cannot_wait(p->channel->session),
+                    .persistent = p->persistent,
+                    .priority = p->priority,
+                    .expiration_ms = p->expiration_ms}};
     if (b->ops[op].filter != 0)
         w->message.filter = amqp_filter_of(amqp_session_view(p->channel->session), b->ops[op].filter,
                                            p->properties, &w->filter);

@@ -2,6 +2,7 @@ noinst_LIBRARIES += libamqp.a
 libamqp_a_CFLAGS = $(AM_CFLAGS) $(CRYPTO_CFLAGS)
 libamqp_a_SOURCES = \
 	%D%/exchanges/hash_random.c %D%/exchanges/recent_history.c %D%/exchanges/recent_history.h %D%/exchanges/plugins.c %D%/exchanges/plugins.h %D%/exchanges/trace.c %D%/exchanges/trace.h \
+	%D%/revoked_consumers.c \
 	%D%/exchanges/firehose_publish.c %D%/exchanges/event_exchange.c %D%/exchanges/event_exchange.h %D%/exchanges/jms_selector.c %D%/exchanges/jms_selector.h \
 	%D%/access.c %D%/ack.c %D%/amqp.h %D%/large_message_append.c %D%/attach.c %D%/batch.c %D%/batch.h %D%/channel.c \
 	%D%/auto_delete_handoff.c %D%/auto_delete_handoff.h \
@@ -27,3 +28,5 @@ libamqp_a_SOURCES = \
 	%D%/unacked.c
 libamqp_a_SOURCES += %D%/session_principal.h
 libamqp_a_SOURCES += %D%/client/link.c %D%/client/link.h
+libamqp_a_SOURCES += %D%/queue_delete.c %D%/deleted_target.c %D%/deleted_target.h
+libamqp_a_SOURCES += %D%/inbound_backlog.c %D%/inbound_backlog.h

@@ -6,6 +6,7 @@
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/backpressure/body_memory.h"
 #include "protocols/amqp/content.h"
+#include "protocols/amqp/deleted_target.h"
 #include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/session_principal.h"
 #include "protocols/amqp/stats/exchange_counters.h"
@@ -208,17 +209,6 @@ static bool rewrite_properties(struct amqp_channel *ch, const struct amqp_proper
     return changed;
 }
 
-static void return_message(struct amqp_channel *ch, const struct amqp_content *c)
-{
-    struct amqp_session *s = ch->session;
-    struct buf *out = conn_out(s->conn);
-
-    amqp_put_basic_return(
-        out, ch->number,
-        &(struct amqp_basic_return){AMQP_NO_ROUTE, SLICE_LIT("NO_ROUTE"), c->exchange, c->routing_key});
-    amqp_put_content(out, ch->number, s->frame_max, c->properties, c->body);
-}
-
 /* All that may be wrong with a whole message. Its route, or NULL: the channel or the connection was failed. */
 static const struct amqp_route *content_look(struct amqp_channel *ch, struct amqp_content *c,
                                              struct amqp_properties *ret_properties, int64_t *ret_expiration,
@@ -321,13 +311,15 @@ static const struct amqp_route *publish_content(struct amqp_channel *ch, struct 
                                  .routing_key = c->routing_key,
                                  .properties = c->properties,
                                  .body = c->body,
+                                 .mandatory = c->mandatory && !route->unroutable,
+                                 .has_one_target = route->count == 1 && !route->unroutable,
                                  .persistent = is_persistent(s, &properties, route),
                                  .priority = properties.priority,
                                  .expiration_ms = expiration_ms};
     if (route->unroutable && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {
         amqp_count_event(ch, c->mandatory ? AMQP_EVENT_RETURN : AMQP_EVENT_DROP, 1);
         if (c->mandatory)
-            return_message(ch, c);
+            amqp_return_message(ch, c->exchange, c->routing_key, c->properties, c->body);
     }
     if (route->count != 0 || ch->confirming || route->traced)
         gather(ch, ret, &properties, route);
@@ -422,6 +414,22 @@ static int screen(struct amqp_channel *ch, struct slice properties)
     return err;
 }
 
+/* Only the default exchange routes to a known queue in the same way in every later view. */
+static int await_current_view(struct amqp_channel *ch)
+{
+    struct amqp_session *s = ch->session;
+    const struct topology *v = amqp_session_view(s);
+    struct amqp_content c = ch->content;
+    const struct topo_exchange *x;
+
+    if (!c.borrowed)
+        amqp_content_resolve(&c);
+    if (c.exchange.len == 0)
+        return topo_queue_find(v, s->vhost, c.routing_key) != NULL ? 0 : amqp_block_for_view(s, false);
+    x = topo_exchange_find(v, s->vhost, c.exchange);
+    return amqp_block_for_view(s, x != NULL);
+}
+
 static int content_header(struct amqp_channel *ch, const struct amqp_frame *f)
 {
     struct amqp_session *s = ch->session;
@@ -443,8 +451,11 @@ static int content_header(struct amqp_channel *ch, const struct amqp_frame *f)
                          "message size %llu is larger than configured max size %llu",
                          (unsigned long long)c->body_size, (unsigned long long)body_max);
     if (GM_UNLIKELY(s->aw->screens)) {
-        int err = screen(ch, properties);
+        int err = partitions_view_is_current(s->front->o.partitions) ? 0 : await_current_view(ch);
 
+        if (err != 0 || list_linked(&s->failing))
+            return err;
+        err = screen(ch, properties);
         if (err != 0)
             return amqp_may_block(s, err) ? amqp_block(s, err) : amqp_fail(ch, AMQP_PRECONDITION_FAILED, "publishers are blocked: %s", err_text(err));
         if (list_linked(&s->failing))

@@ -1,4 +1,4 @@
-/* Class queue: declare, bind, unbind, purge, delete. Metadata goes through the topology; a handler proposes,
+/* Class queue: declare, bind, unbind, purge. Metadata goes through the topology; a handler proposes,
  * waits, and runs again (session.h). */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
@@ -18,7 +18,6 @@
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/streams/stream.h"
-#include "queue/dead_letters.h"
 
 /* ---- declare ------------------------------------------------------------------------------------------- */
 
@@ -305,7 +304,7 @@ int amqp_on_queue_unbind(struct amqp_channel *ch, const struct amqp_queue_unbind
     return r;
 }
 
-/* ---- purge and delete ---------------------------------------------------------------------------------- */
+/* ---- purge --------------------------------------------------------------------------------------------- */
 
 static int purge_ok(struct amqp_channel *ch, const struct amqp_queue_purge *m, uint64_t count)
 {
@@ -369,106 +368,4 @@ int amqp_on_queue_purge(struct amqp_channel *ch, const struct amqp_queue_purge *
     if (q == NULL)
         return amqp_queue_unavailable(ch, name, err);
     return purge_ok(ch, m, count);
-}
-
-/* Its consumers on this connection hear that it is gone after its deletion was answered. */
-static void let_consumers_hear(struct amqp_session *s, uint64_t queue_id)
-{
-    for (uint32_t i = 0; i < s->channel_count; i++) {
-        LIST_FOREACH (n, &s->channels[i]->consumers) {
-            struct amqp_consumer *c = LIST_ENTRY(n, struct amqp_consumer, node);
-
-            if (c->qc.queue_id == queue_id)
-                amqp_consumer_ready(c);
-        }
-    }
-}
-
-static int delete_ok(struct amqp_channel *ch, const struct amqp_queue_delete *m, uint64_t count)
-{
-    if (!m->nowait)
-        amqp_put_queue_delete_ok(conn_out(ch->session->conn), ch->number,
-                                 &(struct amqp_queue_delete_ok){(uint32_t)MIN_OF(count, UINT32_MAX)});
-    return 0;
-}
-
-/* Then its leader is asked even with nowait: the question follows the rejections that are still on their way. */
-static bool has_dead_letters(struct amqp_session *s, const struct topo_queue *tq)
-{
-    struct buf space = {0};
-    struct topo_queue effective = amqp_queue_effective(amqp_session_view(s), tq, &space);
-    struct queue_spec spec;
-
-    amqp_queue_spec(&effective, &spec);
-    buf_fini(&space);
-    return spec.dead_letters;
-}
-
-int amqp_on_queue_delete(struct amqp_channel *ch, const struct amqp_queue_delete *m)
-{
-    struct amqp_session *s = ch->session;
-    struct amqp_wait *w = s->wait;
-    struct slice name = m->queue;
-    const struct topo_queue *tq;
-    struct partition_guard g;
-    struct queue *q;
-    uint64_t ready = 0;
-    uint32_t consumers = 0;
-    char text[AMQP_RS_MAX], clean[256];
-    bool remote;
-    int err;
-
-    if (w != NULL && w->answered) {
-        int answer = w->proposal.err;
-        uint64_t count = w->count;
-
-        w->answered = w->proposed = false;
-        if (answer < 0 && answer != ERR_NOT_FOUND)
-            return amqp_proposal_failed(ch, answer);
-        amqp_exclusive_drop(s->front, w->queue_id);
-        let_consumers_hear(s, w->queue_id);
-        w->queue_id = 0;
-        return delete_ok(ch, m, count);
-    }
-    name = amqp_clean_name(s, AMQP_QUEUE, name, clean);
-    if (!amqp_queue_name(ch, &name) || !amqp_permitted(ch, AMQP_CONFIGURE, AMQP_QUEUE, name))
-        return 0;
-    tq = topo_queue_find(amqp_session_view(s), s->vhost, name);
-    if (tq == NULL)
-        return delete_ok(ch, m, 0); /* idempotent since RabbitMQ 3.2 */
-    if (!amqp_queue_is_mine(ch, tq)) {
-        amqp_queue_locked(ch, name);
-        return 0;
-    }
-    if (tq->stream)
-        return amqp_stream_delete(ch, tq);
-    remote = (w != NULL && w->asked) || amqp_queue_is_remote(s->aw, tq);
-    err = remote ? ERR_NOT_LEADER : amqp_session_enter_queue(s, tq, &g);
-    if (err == ERR_PARKED)
-        return AMQP_AGAIN;
-    if ((remote || amqp_is_role_error(s->aw, err)) && (m->if_unused || m->if_empty || !m->nowait || has_dead_letters(s, tq))) {
-        bool ok;
-        int r = ask_remote(ch, tq, m->if_empty ? FORWARD_CONTENT : FORWARD_COUNTS, &ready, &consumers, &ok);
-
-        if (!ok)
-            return r;
-    } else if (err == 0) { /* a failed partition's queue can still be deleted */
-        q = amqp_queue_enter(s, partition_queues(g.p), tq->id, &err);
-        if (q != NULL) {
-            ready = queue_ready(q) + (m->if_empty ? queue_waiting_count(q) : 0);
-            consumers = queue_consumers(q);
-        }
-        (void)partition_leave(&g);
-    }
-    amqp_rs(text, AMQP_QUEUE, name, s->vhost);
-    if (m->if_unused && consumers != 0)
-        return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "%s in use", text);
-    if (m->if_empty && ready != 0)
-        return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "%s not empty", text);
-    w = amqp_session_wait(s);
-    w->count = ready;
-    w->queue_id = tq->id;
-    buf_clear(&w->proposal.command);
-    topo_cmd_queue_delete(&w->proposal.command, tq->id);
-    return amqp_propose(s);
 }

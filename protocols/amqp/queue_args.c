@@ -151,7 +151,8 @@ static bool dead_letters_check(struct amqp_channel *ch, struct slice name, struc
     }
     return exchange.bytes.len > 255 || /* it is refused as a value */
            (amqp_permitted(ch, AMQP_READ, AMQP_QUEUE, name) && amqp_permitted(ch, AMQP_WRITE, AMQP_EXCHANGE, exchange.bytes) &&
-            (key.type != 'S' || key.bytes.len > 255 || amqp_letter_key_permitted(ch, exchange.bytes, key.bytes)));
+            ((key.type == 'S' && key.bytes.len > 255) ||
+             amqp_letter_key_permitted(ch, exchange.bytes, key.type == 'S' ? key.bytes : SLICE_NONE)));
 }
 
 bool amqp_queue_args_check(struct amqp_channel *ch, struct slice name, const struct amqp_queue_declare *m)

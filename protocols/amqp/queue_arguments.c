@@ -36,10 +36,12 @@ static void add_redelivery(const struct topo_queue *q, struct queue_spec *s)
     bool all = arg_is(args, "x-delayed-retry-type", "all");
     struct amqp_value limit;
 
-    if (amqp_table_find(args, "x-delivery-limit", &limit) && amqp_value_is_integer(&limit))
+    if (amqp_table_find(args, "x-delivery-limit", &limit) && amqp_value_is_integer(&limit)) {
         s->delivery_limit = MAX_OF(limit.i, -1);
-    else if (q->of_level_3 && arg_is(args, "x-queue-type", "quorum")) /* an upgrade drops nothing */
+    } else if (q->of_level_3 && arg_is(args, "x-queue-type", "quorum")) { /* an upgrade adds no limit */
         s->delivery_limit = QUORUM_DELIVERY_LIMIT;
+        s->implicit_limit = true;
+    }
     s->retry_min_ms = integer_arg(args, "x-delayed-retry-min");
     s->retry_max_ms = integer_arg(args, "x-delayed-retry-max");
     if (s->retry_max_ms <= 0)
@@ -75,6 +77,7 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     }
     ret->ack_level = ack_level_of(q);
     ret->exclusive = q->exclusive;
+    ret->transient = !q->durable || q->exclusive;
     ret->auto_delete = q->auto_delete;
     ret->single_active = amqp_table_find(q->args, "x-single-active-consumer", &v) && v.type == 't' && v.i;
     ret->yields = arg_is(q->args, "x-queue-type", "quorum");

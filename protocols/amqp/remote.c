@@ -6,6 +6,7 @@
 #include "cluster/topology/cluster_link.h"
 #include "io/periodic.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
+#include "protocols/amqp/deleted_target.h"
 
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch)
 {
@@ -44,16 +45,17 @@ static void remote_free(struct amqp_remote *q)
 
 /* ---- publishing ---------------------------------------------------------------------------------------- */
 
-static struct remote_batch *open_batch(struct amqp_remote *q)
+static struct remote_batch *open_batch(struct amqp_remote *q, bool keeps_head)
 {
     struct remote_batch *b = list_empty(&q->batches) ? NULL : LIST_ENTRY(q->batches.prev, struct remote_batch, node);
 
-    if (b != NULL && !b->closed && b->messages.len < REMOTE_BATCH_BYTES && b->count < REMOTE_BATCH_COUNT)
+    if (b != NULL && !b->closed && b->keeps_head == keeps_head && b->messages.len < REMOTE_BATCH_BYTES && b->count < REMOTE_BATCH_COUNT)
         return b;
     if (b != NULL)
         b->closed = true;
     b = mem_zalloc(sizeof(*b));
     b->seq = ++q->batched;
+    b->keeps_head = keeps_head;
     list_init(&b->parts);
     list_push_back(&q->batches, &b->node);
     return b;
@@ -103,10 +105,11 @@ void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, c
         remote_reject_publish(q, s, round);
         return;
     }
-    b = open_batch(q);
+    b = open_batch(q, (s->capabilities & AMQP_CAP_KEEP_HEAD) != 0);
     before = b->messages.len;
     remote_batch_note(b, s, p, round);
     forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter, p->blind_keys});
+    buf_put_u8(&b->routing, (uint8_t)((p->mandatory ? REMOTE_MANDATORY : 0) | (p->has_one_target ? REMOTE_ONE_TARGET : 0)));
     b->after = q->frees_keys;
     b->commit |= round != NULL && p->persistent && t->durable;
     b->bytes += b->messages.len - before;
@@ -135,7 +138,7 @@ static void send_batch(struct amqp_remote *q)
     if (!list_empty(&q->ops) && LIST_ENTRY(q->ops.next, struct remote_op, node)->seq <= b->after)
         return;
     buf_clear(text);
-    remote_put_head(q, text, epoch, b->commit ? FORWARD_COMMIT : 0);
+    remote_put_head(q, text, epoch, (uint8_t)((b->commit ? FORWARD_COMMIT : 0) | (b->keeps_head ? FORWARD_KEEP_HEAD : 0)));
     buf_put_be64(text, AMQP_PRODUCER_GENERATION(topology_view(topology)) |
                            (uint64_t)AMQP_PRODUCER_ID(topology_node_id(topology), worker_index(aw->worker), topology_node_epoch(topology)));
     buf_put_be16(text, (uint16_t)q->incarnation);
@@ -158,19 +161,27 @@ static void note_nack(struct amqp_round *r, const struct remote_part *part, uint
         r->err = err; /* a transaction's */
 }
 
-/* Nobody waits for it, but the client is not to believe that its messages are kept. */
-static void fail_channel(struct amqp_worker *aw, const struct remote_part *part, int err)
+/* NULL if it is no longer open. */
+static struct amqp_channel *channel_of(struct amqp_worker *aw, const struct remote_part *part)
 {
     struct conn *conn = worker_find_conn(aw->worker, part->conn_id);
     struct amqp_session *s = conn == NULL ? NULL : conn->session;
     struct amqp_channel *ch;
 
     if (s == NULL || s->state != AMQP_RUNNING)
-        return;
+        return NULL;
     ch = amqp_channel_find(s, part->channel);
-    if (ch == NULL || ch->serial != part->serial || ch->state != AMQP_CHANNEL_OPEN)
+    return ch == NULL || ch->serial != part->serial || ch->state != AMQP_CHANNEL_OPEN ? NULL : ch;
+}
+
+/* Nobody waits for it, but the client is not to believe that its messages are kept. */
+static void fail_channel(struct amqp_worker *aw, const struct remote_part *part, int err)
+{
+    struct amqp_channel *ch = channel_of(aw, part);
+
+    if (ch == NULL)
         return;
-    s->method = AMQP_ID_basic_publish;
+    ch->session->method = AMQP_ID_basic_publish;
     amqp_fail(ch, AMQP_PRECONDITION_FAILED, "the queue refused the message: %s", err_text(err));
 }
 
@@ -251,7 +262,33 @@ static void finish_batch(struct amqp_remote *q, int err, struct reader *refused)
         set_shortage(q, 0);
     remote_batch_answer(q->aw, b, err, refused);
     buf_fini(&b->messages);
+    buf_fini(&b->routing);
     mem_free(b);
+}
+
+static void finish_batch_of_deleted_queue(struct amqp_remote *q)
+{
+    const struct remote_batch *b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
+    struct reader messages = reader_of(buf_slice(&b->messages));
+
+    LIST_FOREACH (n, &b->parts) { /* they cover the messages in order */
+        const struct remote_part *part = LIST_ENTRY(n, struct remote_part, node);
+        struct amqp_channel *ch = channel_of(q->aw, part);
+
+        for (uint32_t i = part->first; i < part->first + part->count; i++) {
+            struct forward_message m;
+            struct amqp_publish p;
+
+            forward_get_message(&messages, &m);
+            p = (struct amqp_publish){.channel = ch, .exchange = m.exchange, .routing_key = m.routing_key,
+                                      .properties = m.properties, .blind_keys = m.blind_keys, .body = m.body,
+                                      .mandatory = (b->routing.data[i] & REMOTE_MANDATORY) != 0,
+                                      .has_one_target = (b->routing.data[i] & REMOTE_ONE_TARGET) != 0};
+            if (ch != NULL && !amqp_publish_missed(&p) && part->round != NULL)
+                note_nack(part->round, part, b->confirms[i], ERR_NOT_FOUND);
+        }
+    }
+    finish_batch(q, 0, NULL);
 }
 
 static size_t kept_max(const struct amqp_worker *aw)
@@ -291,7 +328,7 @@ static void take_answer(struct amqp_remote *q, struct reader *r)
             return;
         }
         while (!list_empty(&q->batches))
-            finish_batch(q, 0, NULL); /* rule 16: deleted counts as taken */
+            finish_batch_of_deleted_queue(q);
         break;
     case FORWARD_EXPECTED:
     case FORWARD_FENCED:
@@ -356,8 +393,10 @@ void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const s
             struct amqp_target target;
 
             op->kind = AMQP_OP_DONE;
-            if (q == NULL)
-                continue; /* deleted meanwhile */
+            if (q == NULL) {
+                amqp_op_missed(b, op);
+                continue;
+            }
             if ((p->confirm != 0 || b->transaction) && b->round == NULL)
                 b->round = amqp_round_new(s);
             target = amqp_target_of(q, op->filter);
@@ -430,7 +469,7 @@ static void tick_one(struct amqp_remote *q, uint64_t now_us)
     abandon_on_standby(q);
     if ((!list_empty(&q->batches) || !list_empty(&q->ops) || !list_empty(&q->attachments)) && !remote_exists(q)) {
         while (!q->publishing && !list_empty(&q->batches))
-            finish_batch(q, 0, NULL);
+            finish_batch_of_deleted_queue(q);
         attach_queue_is_gone(q);
     }
     remote_fail_if_unreachable(q);

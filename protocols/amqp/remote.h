@@ -58,6 +58,8 @@ void amqp_remote_consumer_serve(struct amqp_consumer *c);    /* its client reads
 void amqp_remote_prefetch_changed(struct amqp_consumer *c);  /* its channel's shared one */
 /* Before a consumer without acknowledgements is cancelled: its leader sends no more, and what it sent is here. AMQP_AGAIN, or 0. */
 int amqp_remote_consumer_stop(struct amqp_consumer *c);
+/* Cancels the consumer and tells its client. One without acknowledgements first gets what was sent to it. */
+void amqp_remote_consumer_revoke(struct amqp_consumer *c);
 /* No more deliveries; what it took stays with its source. Frees the consumer. */
 void amqp_remote_consumer_end(struct amqp_consumer *c);
 /* The source is used no more: what it holds is ready again. */

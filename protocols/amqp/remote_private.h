@@ -34,6 +34,8 @@ struct remote_part {
     uint32_t first, count; /* messages */
 };
 
+enum { REMOTE_MANDATORY = 1, REMOTE_ONE_TARGET = 2 };
+
 struct remote_batch {
     struct list node;
     uint64_t seq;
@@ -44,6 +46,8 @@ struct remote_batch {
     uint64_t resend_us;   /* not before */
     uint32_t count;
     bool commit;
+    bool keeps_head; /* of all its messages */
+    struct buf routing; /* for a queue, one byte per message: REMOTE_MANDATORY | REMOTE_ONE_TARGET */
     bool closed; /* takes no more */
     bool unsure; /* it was sent before, and may be in some leader's log */
     uint64_t *confirms; /* owned: publish numbers, 0: none */
@@ -67,7 +71,9 @@ struct remote_op {
     uint64_t deadline_us;
     struct amqp_attachment *attachment; /* of DETACH and GET */
     uint8_t what;                       /* of CONTROL */
+    uint32_t hold_epoch;                /* of FORWARD_CLOSE_IF */
     bool last;                          /* DETACH that frees the attachment */
+    bool cancels;                       /* DETACH after which the consumer is cancelled */
     struct remote_settle *settles;      /* owned */
     uint32_t settle_count, settle_cap;
 };
@@ -110,6 +116,7 @@ struct amqp_attachment {
     bool as_holder; /* it was asked for that way last */
     bool changed;   /* its prefetch or `lent`, since it was asked for last */
     bool announced;
+    bool cancelling; /* an operation with `cancels` is under way */
     uint64_t began_at; /* queue_began_at in the last answer */
     bool no_ack, exclusive;
     uint32_t prefetch;

@@ -18,6 +18,7 @@
 #include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/remote.h"
 #include "queue/dead_letters.h"
+#include "queue/deletion.h"
 
 /* One request in hand. */
 struct ask {
@@ -133,6 +134,11 @@ static bool lacks_room_for_keys(const struct ask *a, uint64_t n)
     return false;
 }
 
+static bool keeps_head(const struct ask *a)
+{
+    return (a->head.flags & FORWARD_KEEP_HEAD) != 0;
+}
+
 static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int32_t number, uint64_t n)
 {
     size_t shortest = queue_refuses_when_full(a->q) ? shortest_body(a->r, n) : 0;
@@ -153,6 +159,7 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
                                     .body = &m.body,
                                     .body_count = 1,
                                     .persistent = m.persistent,
+                                    .keeps_head = keeps_head(a),
                                     .priority = m.priority,
                                     .expiration_ms = m.expiration_ms};
         if (m.filter != 0)
@@ -198,7 +205,7 @@ static void answer_repeat(struct ask *a, int64_t producer, int32_t number, uint6
     int64_t taken = queue_forward_taken(a->q, producer, number);
     uint64_t first = n;
 
-    if (queue_refuses_when_full(a->q))
+    if (queue_refuses_when_full(a->q) || keeps_head(a))
         first = (uint64_t)MAX_OF(taken, 0);
     else if (taken >= 0 && (uint64_t)taken < n)
         first = 0; /* some were refused, although the queue's current overflow setting refuses none */
@@ -231,6 +238,8 @@ static int on_publish(struct ask *a)
     /* Only what is new is refused: a refusal says that it is not in the log, and frees its number. */
     if (err == 0 && (a->head.flags & FORWARD_COMMIT) != 0 && !partition_quorum_ok(a->g.p))
         return refuse(a, ERR_NO_REPLICAS);
+    if (err == 0 && queue_has_ended(a->q))
+        return ERR_AGAIN; /* asked again until it is deleted or reopened */
     if (err == 0 && queue_awaits_claims(a->q) && queue_refuses_when_full(a->q))
         return ERR_AGAIN; /* its length is not known yet */
     if (err == 0 && lacks_room_for_keys(a, n))
@@ -348,7 +357,7 @@ static int on_attach(struct ask *a)
         return refuse(a, err);
     if ((a->head.flags & FORWARD_NEW) != 0 && queue_awaits_claims(a->q))
         return ERR_AGAIN; /* those who were there before go first, an exclusive one above all */
-    if ((a->head.flags & FORWARD_NEW) != 0 && queue_has_ended(a->q))
+    if ((a->head.flags & FORWARD_HOLD) == 0 && queue_has_ended(a->q))
         return ERR_AGAIN; /* asked again until it is gone */
     if (fresh)
         c = served_new(a, id);
@@ -597,13 +606,30 @@ static int answer_peek(struct ask *a)
     return refuse(a, err);
 }
 
+/* A repeated request closes the queue again. */
+static int answer_close(struct ask *a, unsigned conditions, uint32_t hold_epoch)
+{
+    struct queue_usage usage;
+
+    if (queue_close_if(a->q, conditions, hold_epoch, worker_wall_ms(a->v->worker), &usage) == ERR_AGAIN)
+        return ERR_AGAIN;
+    say(a, FORWARD_OK);
+    buf_put_be64(&a->v->answer, usage.messages);
+    buf_put_be32(&a->v->answer, usage.consumers);
+    buf_put_be32(&a->v->answer, (uint32_t)partition_epoch(a->g.p));
+    return 0;
+}
+
 static int on_control(struct ask *a)
 {
     uint8_t what = reader_u8(&a->r);
+    unsigned conditions = what & (QUEUE_IF_UNUSED | QUEUE_IF_EMPTY);
+    bool closes = what - conditions == FORWARD_CLOSE_IF && conditions != 0;
+    uint32_t hold_epoch = closes ? reader_be32(&a->r) : 0;
     uint64_t n;
     int err;
 
-    if (!forward_is_whole(&a->r) || what > FORWARD_CONTENT)
+    if (!forward_is_whole(&a->r) || (what > FORWARD_CONTENT && !closes))
         return ERR_MALFORMED;
     a->q = amqp_queue_open(a->v->front, a->v->worker, partition_queues(a->g.p), a->head.queue_id, &err);
     if (a->q == NULL)
@@ -612,6 +638,8 @@ static int on_control(struct ask *a)
         return ERR_AGAIN;
     if (what == FORWARD_TOUCH && queue_has_ended(a->q))
         return ERR_AGAIN; /* asked again until it is gone */
+    if (closes)
+        return answer_close(a, conditions, hold_epoch);
     if (what == FORWARD_PEEK)
         return answer_peek(a);
     n = queue_ready(a->q) + (what == FORWARD_CONTENT ? queue_waiting_count(a->q) : 0);

@@ -17,11 +17,11 @@
  * stand before it here (tests/docs/layers_test.py):
  *
  *     bytes      table policy no_effect codec link header_trim rates sample_history death_headers jms_selector plugins queue_arguments publish_counters stats forward ids hash_random route unacked
- *     session    alarm exchange_counters session_suspend block_publisher resource_names exceptions access connection_limits consumer_timeout queue_type queue_locator channel_table exclusive_queues publish_buffer tx hint trace
- *     delivery   publish_backpressure reply publish_burst_detect publisher_confirms consumer delivery_source remote_queue unreachable_leader attach remote auto_delete_handoff keep_unacked_on_failover large_message_append
+ *     session    alarm exchange_counters inbound_backlog session_suspend resource_names exceptions block_publisher access connection_limits consumer_timeout queue_type queue_locator channel_table exclusive_queues publish_buffer tx hint trace
+ *     delivery   deleted_target publish_backpressure reply publish_burst_detect publisher_confirms consumer delivery_source remote_queue unreachable_leader attach remote auto_delete_handoff keep_unacked_on_failover large_message_append
  *     streams    stream_message_convert stream_seek_and_filter stream_leader stream_leader_call stream_write stream_consumer stream_retention
- *     batches    body_memory batch deliver firehose_publish recent_history event_exchange
- *     methods    channel_close bind_and_lookup queue_args stream_declare_consume publish ack queue exchange consume get tx_commit channel connection
+ *     batches    body_memory batch deliver revoked_consumers firehose_publish recent_history event_exchange
+ *     methods    channel_close bind_and_lookup queue_args stream_declare_consume publish ack queue queue_delete exchange consume get tx_commit channel connection
  *     letters    letter_route append_to_target
  *     node       session event_loop_flush served serve front internal_session client_list */
 #ifndef GM_AMQP_SESSION_H
@@ -159,6 +159,9 @@ struct amqp_front {
     uint64_t reserved_bytes;        /* atomic: reserved for large messages */
     uint64_t record_max;            /* atomic: the longest record batch of a topic that sets none */
     struct amqp_stream_keeper *keeper; /* owned; retention of stream queues */
+    bool (*relays_to)(void *relays, uint64_t queue_id); /* for inbound_backlog.h; any thread; may be NULL */
+    void *relays;                                       /* borrowed */
+    struct amqp_holds *holds;                           /* owned: inbound_backlog.h */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
 };
 
@@ -190,7 +193,8 @@ enum amqp_state {
     AMQP_CLOSED,
 };
 
-enum { AMQP_CAP_AUTH_FAILURE_CLOSE = 1, AMQP_CAP_BLOCKED = 2, AMQP_CAP_CANCEL_NOTIFY = 4 };
+enum { AMQP_CAP_AUTH_FAILURE_CLOSE = 1, AMQP_CAP_BLOCKED = 2, AMQP_CAP_CANCEL_NOTIFY = 4,
+       AMQP_CAP_KEEP_HEAD = 8 /* its publishes set queue_message.keeps_head */ };
 
 /* What a repeated handler finds. Allocated while something waits and dropped when the frame was consumed. */
 struct amqp_wait {
@@ -206,6 +210,9 @@ struct amqp_wait {
     char name[64];  /* a generated queue name */
     uint64_t count; /* messages of a queue that is being deleted */
     uint64_t queue_id; /* that is being deleted */
+    struct amqp_inbound *inbound; /* owned: inbound_backlog.h; may be NULL */
+    uint64_t closed_opening; /* queue_opened of that queue if this session has closed it here; otherwise 0 */
+    uint32_t hold_epoch;     /* guards a deletion with if-empty; otherwise 0 */
     bool asking, asked; /* a question to another node is under way; it was answered (remote.h) */
     uint64_t asked_queue; /* of the last request in attach.c */
     int ask_err;
@@ -422,6 +429,7 @@ struct amqp_consumer {
     struct log_commit commit; /* reservations (rule 8) */
     bool committing, stalled;
     bool warming, read_cold;
+    bool revoked;    /* its user may no longer read the queue: it is cancelled when it is next served */
     bool full;       /* paused because the client does not read */
     bool shared_out; /* paused because the channel's shared prefetch is used up */
     bool mailed;     /* atomic: news is in the worker's mailbox */
@@ -469,7 +477,9 @@ int amqp_propose(struct amqp_session *s);
 int amqp_session_enter(struct amqp_session *s, uint32_t partition, struct partition_guard *g);
 /* The same whoever leads it: for an exclusive queue of this node, and to take out what this session left there. */
 int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct partition_guard *g);
-/* Entered: the queue is open, or cannot be, and 0 is returned; while it is being opened, leaves and returns ERR_PARKED. */
+/* Unlocks and parks until queue_table_options.opened is called. Returns ERR_PARKED. */
+int amqp_session_await_queue(struct amqp_session *s, struct partition_guard *g);
+/* Entered: the queue is open, or cannot be, and 0 is returned; while it is being opened or deleted, leaves and returns ERR_PARKED. */
 int amqp_session_await_opening(struct amqp_session *s, uint64_t queue_id, struct partition_guard *g);
 /* For this queue, which is open then unless it cannot be, and all who held something of it have told. */
 int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q, struct partition_guard *g);
@@ -551,7 +561,7 @@ bool amqp_letter_key_permitted(struct amqp_channel *ch, struct slice exchange, s
 /* The same for Kafka's operation (MAY_*) on the topic of a stream queue. */
 bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue);
 bool amqp_streams_permitted(struct amqp_channel *ch, const struct amqp_route *route); /* to write to all of its */
-/* Closes the channels of consumers that a rule denies their queue by now; once a second. */
+/* Cancels the consumers whose user may no longer read their queue. Call at least once a second. */
 void amqp_end_denied_consumers(struct amqp_session *s);
 bool amqp_letters_permitted(struct amqp_worker *aw, const struct topo_queue *target); /* into a stream */
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost);

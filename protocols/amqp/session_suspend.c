@@ -2,8 +2,10 @@
  * reply. Input is paused until amqp_session_continue. */
 #include "base/mem.h"
 #include "cluster/topology/acl/audit.h"
+#include "protocols/amqp/inbound_backlog.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/session.h"
+#include "queue/deletion.h"
 
 void amqp_session_park(struct amqp_session *s)
 {
@@ -116,6 +118,7 @@ void amqp_session_wait_drop(struct amqp_session *s)
     CHECK(!w->asking);
     if (w->look != NULL)
         w->look_free(w->look);
+    amqp_inbound_free(w->inbound);
     queue_copy_unref(w->copy);
     buf_fini(&w->ask_answer);
     buf_fini(&w->proposal.command);
@@ -190,8 +193,7 @@ int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct
     return err;
 }
 
-/* Unlocks and parks until a queue of the partition has opened or its claims have arrived. */
-static int await_queue(struct amqp_session *s, struct partition_guard *g)
+int amqp_session_await_queue(struct amqp_session *s, struct partition_guard *g)
 {
     partition_park_opening(g, &s->park);
     amqp_session_park(s);
@@ -235,8 +237,10 @@ int amqp_session_await_opening(struct amqp_session *s, uint64_t queue_id, struct
     const struct queue *q = amqp_queue_enter(s, partition_queues(g->p), queue_id, &err);
 
     /* The length of a queue is not known until the claims have arrived. */
-    if (GM_UNLIKELY(q == NULL ? err == ERR_AGAIN : queue_awaits_claims(q) && queue_refuses_when_full(q)))
-        return await_queue(s, g);
+    if (GM_UNLIKELY(q == NULL
+                        ? err == ERR_AGAIN
+                        : queue_awaits_deletion(q) || (queue_awaits_claims(q) && queue_refuses_when_full(q))))
+        return amqp_session_await_queue(s, g);
     return 0; /* other errors surface when the queue is entered */
 }
 
@@ -250,7 +254,7 @@ int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q,
     if (err != 0)
         return err;
     open = queue_find(partition_queues(g->p), q->id);
-    return GM_UNLIKELY(open != NULL && queue_awaits_claims(open)) ? await_queue(s, g) : 0;
+    return GM_UNLIKELY(open != NULL && queue_awaits_claims(open)) ? amqp_session_await_queue(s, g) : 0;
 }
 
 /* ---- parking without a session ---- */

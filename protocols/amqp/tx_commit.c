@@ -145,6 +145,8 @@ static int precheck(struct amqp_channel *ch)
     bool remote = false;
     int err = 0;
 
+    if (ch->tx->publish_count != 0 && !partitions_view_is_current(s->front->o.partitions))
+        return amqp_block_for_view(s, true);
     if (collect_needs(ch, &needs, &remote)) {
         const struct tx_need *all = (const struct tx_need *)needs.data;
         size_t n = needs.len / sizeof(*all);

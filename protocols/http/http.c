@@ -38,6 +38,7 @@
 #include "protocols/http/api_thread_pool.h"
 #include "protocols/http/console.h"
 #include "protocols/http/credentials.h"
+#include "protocols/http/host_header.h"
 #include "protocols/http/metrics_thread.h"
 #include "protocols/http/tls_proxy.h"
 
@@ -188,16 +189,18 @@ static uint8_t flags_of(const struct http *h, struct MHD_Connection *c)
     return h->flags_by_fd.data[MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd];
 }
 
-/* True: the client is on this machine, and no proxy has forwarded the request. */
+/* True: the client is on this machine, and neither a proxy nor a page of another site has sent the request. */
 static bool peer_of(const struct http *h, struct MHD_Connection *c, char *text, size_t size)
 {
+    const char *host = MHD_lookup_connection_value(c, MHD_HEADER_KIND, MHD_HTTP_HEADER_HOST);
     bool forwarded = false;
 
     peer_text(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr, text, size);
     MHD_get_connection_values(c, MHD_HEADER_KIND, note_forwarding, &forwarded);
     if (h->options.policy.trust_loopback == LISTENER_FALSE && !(flags_of(h, c) & PEER_METRICS_ONLY))
         return false;
-    return (flags_of(h, c) & PEER_LOCAL) && !forwarded;
+    return (flags_of(h, c) & PEER_LOCAL) && !forwarded &&
+           http_host_is_own(slice_str(host == NULL ? "" : host), h->options.advertised);
 }
 
 static enum http_access access_of(struct http *h, struct MHD_Connection *c, bool objects)

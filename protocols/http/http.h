@@ -24,6 +24,7 @@ struct http_options {
     const char *tls_address; /* the same over TLS */
     struct tls *tls;         /* borrowed; for tls_address */
     struct listener_policy policy; /* for address and tls_address */
+    const char *advertised;        /* borrowed; http.advertise; may be NULL */
     const char *metrics_address; /* borrowed; serves only the /metrics paths; NULL: none */
     const char **ret_failed;     /* set to tls_address or metrics_address when it cannot be opened; may be NULL */
     /* What /metrics shows; on one thread that does nothing else. */

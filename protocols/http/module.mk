@@ -2,6 +2,7 @@ noinst_LIBRARIES += libhttp.a
 libhttp_a_SOURCES = %D%/api_request.c %D%/api_request.h %D%/api_thread_pool.c %D%/api_thread_pool.h %D%/http.c %D%/http.h %D%/tls_proxy.c %D%/tls_proxy.h
 libhttp_a_SOURCES += %D%/metrics_thread.c %D%/metrics_thread.h
 libhttp_a_SOURCES += %D%/credentials.c %D%/credentials.h
+libhttp_a_SOURCES += %D%/host_header.c %D%/host_header.h
 libhttp_a_CFLAGS = $(AM_CFLAGS) $(MICROHTTPD_CFLAGS)
 
 # The assembler reads the console's files. The object's name is in a variable: automake would take a

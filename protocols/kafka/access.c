@@ -51,7 +51,8 @@ static const struct access_rights *rights_of(struct kafka_session *s)
 
 static bool needs_rule(const struct kafka_session *s)
 {
-    return login_has_only_acls(&s->login) || !KAFKA_CONFIG(s, kafka_allow_everyone_if_no_acl_found);
+    return login_has_only_acls(&s->login) ||
+           KAFKA_CONFIG(s, kafka_allow_everyone_if_no_acl_found) == CONFIG_ALLOW_EVERYONE_FALSE;
 }
 
 static bool is_internal_topic(struct slice topic)
@@ -71,12 +72,15 @@ static bool is_open(const struct kafka_session *s, const struct topology *v, enu
 static struct access_request make_request(const struct kafka_session *s, uint8_t host[16],
                                           enum rule_kind kind, uint32_t operation, struct slice name)
 {
+    bool as_in_kafka = KAFKA_CONFIG(s, kafka_allow_everyone_if_no_acl_found) == CONFIG_ALLOW_EVERYONE_TRUE;
+
     conn_peer_ip(s->conn, host);
     return (struct access_request){.kind = kind,
                                    .operations = operation,
                                    .name = name,
                                    .host = host,
                                    .needs_rule = needs_rule(s),
+                                   .only_acls_count = as_in_kafka,
                                    .local = login_is_local(&s->login)};
 }
 

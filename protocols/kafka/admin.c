@@ -15,6 +15,7 @@ struct kafka_admin *kafka_admin_begin(struct kafka_session *s, const struct kafk
     struct kafka_admin *a = mem_zalloc(sizeof(*a));
 
     kafka_async_begin(&a->async, s, rq, true);
+    a->async.outlasts_login = true;
     a->items = mem_calloc((size_t)count + 1, sizeof(*a->items));
     a->count = count;
     a->open = 1; /* the caller's, given back by kafka_admin_run */

@@ -7,8 +7,10 @@
  *                                        timeouts it has.
  *   Metadata, FindCoordinator            are not answered; the connection goes. A name of a leader would be a guess, and no name makes librdkafka wait for a second.
  *   Produce                              is answered NOT_LEADER_OR_FOLLOWER, then the connection goes (produce.c).
+ *   requests that list or look up        are not answered either, because the view may lack an object (rule 17, metadata). This
+ *                                        also applies to a node that has no lease yet.
  *
- * Who reads from a follower stays and is served up to the last known high watermark. A node that never had a lease (it starts) answers as always. */
+ * Who reads from a follower stays and is served up to the last known high watermark. A starting node answers Metadata for the topics that it knows. */
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
@@ -18,6 +20,50 @@
 bool kafka_is_cut_off(const struct kafka_session *s)
 {
     return partitions_lease_over(s->front->options.partitions);
+}
+
+bool kafka_view_is_current(const struct kafka_session *s)
+{
+    return partitions_view_is_current(s->front->options.partitions);
+}
+
+bool kafka_needs_current_view(const struct kafka_session *s, int api_key)
+{
+    switch (api_key) {
+    /* These use kafka_missing_code. */
+    case KAFKA_API_PRODUCE:
+    case KAFKA_API_FETCH:
+    case KAFKA_API_LIST_OFFSETS:
+    case KAFKA_API_OFFSET_FOR_LEADER_EPOCH:
+    case KAFKA_API_METADATA:
+    /* These look up nothing but their coordinator, which needs a lease. */
+    case KAFKA_API_FIND_COORDINATOR:
+    case KAFKA_API_JOIN_GROUP:
+    case KAFKA_API_SYNC_GROUP:
+    case KAFKA_API_HEARTBEAT:
+    case KAFKA_API_LEAVE_GROUP:
+    case KAFKA_API_CONSUMER_GROUP_HEARTBEAT:
+    case KAFKA_API_SHARE_GROUP_HEARTBEAT:
+    case KAFKA_API_DESCRIBE_GROUPS:
+    case KAFKA_API_INIT_PRODUCER_ID:
+    case KAFKA_API_ADD_OFFSETS_TO_TXN:
+    case KAFKA_API_END_TXN:
+    /* These do not depend on the view's objects. */
+    case KAFKA_API_API_VERSIONS:
+    case KAFKA_API_SASL_HANDSHAKE:
+    case KAFKA_API_SASL_AUTHENTICATE:
+    case KAFKA_API_DESCRIBE_CLUSTER:
+    case KAFKA_API_DESCRIBE_QUORUM:
+    case KAFKA_API_CREATE_TOPICS:
+        return false;
+    default: /* a request that has waited may have taken effect, and reports that */
+        return !s->retried && s->turns == NULL && s->asked == NULL && !kafka_view_is_current(s);
+    }
+}
+
+int16_t kafka_missing_code(const struct kafka_session *s, int16_t code)
+{
+    return kafka_view_is_current(s) ? code : (int16_t)KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
 }
 
 struct farewell {

@@ -6,7 +6,6 @@
  * waits, input is paused, as Kafka mutes the channel. */
 #include "protocols/kafka/fetch.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -16,6 +15,7 @@
 #include "io/inline_mail.h"
 #include "log/topic_compaction.h"
 #include "log/legacy_message_set.h"
+#include "log/span_load.h"
 #include "partition/standby.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/quotas.h"
@@ -24,7 +24,6 @@
 #define FETCH_MAX_BYTES (55u << 20) /* Kafka's fetch.max.bytes: the most one answer holds */
 #define OLD_MAX_BYTES (1 << 20)     /* of versions below 4, whose records are made into messages, in memory */
 #define OLD_BATCH_MAX (64u << 20)   /* what may come out of a compressed batch then */
-#define WARM_BLOCK (1u << 18)
 #define EMPTY_MAX 256               /* batches without records that one read passes over */
 
 /* ---- parts -------------------------------------------------------------------------------------------- */
@@ -533,21 +532,10 @@ static void make_set(struct fetch_part *p, int version, size_t *spare)
     }
 }
 
-static void warm_span(const struct log_span *span, uint8_t *block)
-{
-    if (span->fd < 0 || log_span_is_warm(span))
-        return;
-    (void)posix_fadvise(span->fd, (off_t)span->pos, (off_t)span->len, POSIX_FADV_WILLNEED);
-    for (size_t at = 0; at < span->len; at += WARM_BLOCK)
-        if (pread(span->fd, block, MIN_OF(span->len - at, (size_t)WARM_BLOCK), (off_t)(span->pos + at)) <= 0)
-            break; /* sending it will meet the same error and say so */
-}
-
 /* P16: touching a cold page here would stop every connection of this worker; so would the codecs of old versions. */
 static void warm_run(struct bg_job *job)
 {
     struct fetch *f = CONTAINER_OF(job, struct fetch, warm);
-    uint8_t *block = mem_alloc(WARM_BLOCK);
     size_t spare = OLD_MAX_BYTES;
 
     LIST_FOREACH (n, &f->answer) {
@@ -558,9 +546,8 @@ static void warm_run(struct bg_job *job)
             continue;
         }
         if (p->has_span)
-            warm_span(&p->span, block);
+            log_span_load(&p->span);
     }
-    mem_free(block);
 }
 
 /* Reads what the cold parts will read, as far as one answer goes. What it finds is dropped, errors too: the
@@ -568,7 +555,6 @@ static void warm_run(struct bg_job *job)
 static void seek_run(struct bg_job *job)
 {
     struct fetch *f = CONTAINER_OF(job, struct fetch, warm);
-    uint8_t *block = mem_alloc(WARM_BLOCK);
     size_t bytes = 0, budget = MAX_OF(fetch_budget(f), (size_t)1);
 
     LIST_FOREACH (n, &f->answer) {
@@ -579,11 +565,10 @@ static void seek_run(struct bg_job *job)
         p->sought = true;
         if (read_records(p, MIN_OF((size_t)MAX_OF(p->max_bytes, 0), budget - bytes), false) != 0)
             continue;
-        warm_span(&p->span, block);
+        log_span_load(&p->span);
         bytes += p->span.len;
         log_span_release(&p->span);
     }
-    mem_free(block);
 }
 
 static void warm_done(struct bg_job *job)
@@ -902,14 +887,14 @@ static void part_resolve(struct kafka_session *s, struct fetch_part *p)
     if (p->code != 0)
         return;
     p->topic_id = t == NULL ? 0 : t->id;
-    p->partition_known = t != NULL && p->index >= 0;
+    p->partition_known = t != NULL && (uint32_t)p->index < t->partitions;
     if (p->partition_known)
         p->partition = topo_topic_home(t, (uint32_t)p->index);
     p->stream = kafka_stream_to_read(s, t, p->index, &none, &p->code);
     if (p->stream == NULL && p->code == 0)
         p->code = KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     if (t == NULL && p->topic == NULL)
-        p->code = KAFKA_ERR_UNKNOWN_TOPIC_ID;
+        p->code = kafka_missing_code(s, KAFKA_ERR_UNKNOWN_TOPIC_ID);
     if (none != NULL) /* made known since the look-up a moment ago: the client comes back for it */
         kafka_open_drop(none);
 }

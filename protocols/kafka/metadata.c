@@ -218,6 +218,8 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
         put_no_topic(m, refusal, by_id ? SLICE_NONE : name, by_id ? uuid : NULL);
     else if (t != NULL)
         begin_topic(m, t);
+    else if (!kafka_view_is_current(m->s))
+        put_no_topic(m, KAFKA_ERR_LEADER_NOT_AVAILABLE, by_id ? SLICE_NONE : name, by_id ? uuid : NULL);
     else if (by_id)
         put_no_topic(m, KAFKA_ERR_UNKNOWN_TOPIC_ID, SLICE_NONE, uuid);
     else
@@ -284,12 +286,17 @@ static bool waits_for_election(const struct kafka_session *s, const struct kafka
     return waits;
 }
 
-static bool names_topics(const struct kafka_request *rq)
+/* A list of all topics may lack new ones. After the end of a lease, the leaders of named ones may be wrong too. */
+static bool cannot_answer(const struct kafka_session *s, const struct kafka_request *rq)
 {
     struct kin in;
+    int64_t named;
 
+    if (kafka_view_is_current(s))
+        return false;
     kin_init(&in, rq->api->request, rq->version, rq->body);
-    return kin_array(&in, "Topics") > 0;
+    named = kin_array(&in, "Topics");
+    return named > 0 ? kafka_is_cut_off(s) : named < 0 || rq->version == 0;
 }
 
 static void metadata_free(struct kafka_turns *t)
@@ -336,8 +343,7 @@ int kafka_handle_metadata(struct kafka_session *s, struct kafka_request *rq)
     struct metadata *m;
 
     if (s->turns == NULL) {
-        /* A request for all topics is only browsing, and gets the last known state. */
-        if (kafka_is_cut_off(s) && names_topics(rq))
+        if (cannot_answer(s, rq))
             return ERR_CLOSED;
         if (kafka_wait_answers(s) != 0 ||
             (!s->retried && kafka_has_room(s) && create_missing(s, rq, wants_creation(s, rq))))

@@ -8,14 +8,14 @@ libkafka_a_SOURCES = \
 	%D%/messages/alter_partition_reassignments.c %D%/messages/describe_log_dirs.c %D%/messages/describe_quorum.c \
 	%D%/messages/describe_topic_partitions.c %D%/messages/elect_leaders.c %D%/messages/list_config_resources.c \
 	%D%/messages/alter_client_quotas.c %D%/messages/list_partition_reassignments.c \
-	%D%/admin/group_configs.c %D%/admin/group_configs.h %D%/coordinator/group_heartbeat_describe.c %D%/coordinator/group_expiry.c %D%/messages/consumer_group_describe.c %D%/messages/consumer_group_heartbeat.c \
+	%D%/admin/group_configs.c %D%/admin/group_configs.h %D%/coordinator/group_heartbeat_describe.c %D%/coordinator/group_expiry.c %D%/offset_expiry.h %D%/messages/consumer_group_describe.c %D%/messages/consumer_group_heartbeat.c \
 	%D%/admin/dynamic_broker_configs.c %D%/admin/dynamic_broker_configs.h %D%/coordinator/group_offsets_report.c %D%/coordinator/group_offsets_report.h %D%/coordinator/group_reset.c \
 	%D%/coordinator/share.h %D%/coordinator/share_internode_handlers.c %D%/coordinator/share_offsets.c %D%/coordinator/share_requests.c %D%/coordinator/share_fetch_ack.c %D%/coordinator/share_session.h \
 	%D%/messages/share_group_heartbeat.c %D%/messages/share_group_describe.c %D%/messages/share_fetch.c \
 	%D%/messages/share_acknowledge.c %D%/messages/describe_share_group_offsets.c \
 	%D%/messages/alter_share_group_offsets.c %D%/messages/delete_share_group_offsets.c \
 	%D%/group_admin.c %D%/group_offsets.c %D%/group_requests.c %D%/memory_limits.h %D%/message.c %D%/message.h %D%/metadata.c %D%/offsets.c %D%/produce.c \
-	%D%/producer_ids.c %D%/batch_convert.c %D%/batch_convert.h %D%/sasl.c %D%/session.c %D%/session.h %D%/topic_access.c %D%/topic_configs.def %D%/topics.c %D%/time_slicing.c %D%/time_slicing.h %D%/upkeep.c %D%/partition_iter.c %D%/partition_iter.h \
+	%D%/producer_ids.c %D%/retention_policy.c %D%/retention_policy.h %D%/batch_convert.c %D%/batch_convert.h %D%/sasl.c %D%/session.c %D%/session.h %D%/topic_access.c %D%/topic_configs.def %D%/topics.c %D%/time_slicing.c %D%/time_slicing.h %D%/upkeep.c %D%/partition_iter.c %D%/partition_iter.h \
 	%D%/messages/alter_configs.c %D%/messages/api_versions.c %D%/messages/create_partitions.c %D%/messages/create_topics.c \
 	%D%/messages/delete_groups.c %D%/messages/delete_records.c %D%/messages/delete_topics.c %D%/messages/describe_cluster.c \
 	%D%/messages/describe_configs.c %D%/messages/describe_groups.c %D%/messages/describe_producers.c %D%/messages/fetch.c %D%/messages/find_coordinator.c \

@@ -151,11 +151,11 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
             t = find_topic(v, p, part->topic);
             refusal = of_id != 0 ? of_id : kafka_topic_refusal(s, MAY_WRITE, t, p->by_id ? SLICE_NONE : part->topic);
             if (refusal == 0 && t == NULL && p->by_id)
-                refusal = KAFKA_ERR_UNKNOWN_TOPIC_ID;
+                refusal = kafka_missing_code(s, KAFKA_ERR_UNKNOWN_TOPIC_ID);
             else if (kafka_topic_is_reserved(t != NULL ? t->name : part->topic))
                 refusal = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
         }
-        part->t = t;
+        part->t = t != NULL && (uint32_t)part->index < t->partitions ? t : NULL;
         if (part->empty)
             continue;
         if (refusal != 0)
@@ -164,7 +164,7 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
             part->stream = kafka_stream_of(s, t, part->index, open, &part->code);
         if (part->code == KAFKA_ERR_POLICY_VIOLATION && partitions_are_standby(s->front->options.partitions))
             part->why = err_text(ERR_STANDBY);
-        if (part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && kafka_wait_handover(s, topo_topic_home(t, (uint32_t)part->index)) != 0)
+        if (part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && part->t != NULL && kafka_wait_handover(s, topo_topic_home(t, (uint32_t)part->index)) != 0)
             return KAFKA_RETRY;
     }
     return 0;
@@ -631,7 +631,7 @@ static void offload_end(struct produce_offload *a)
         for (unsigned i = 0; i < a->p.count; i++) {
             if (a->p.parts[i].topic.data != NULL)
                 t = find_topic(kafka_view(s), &a->p, a->p.parts[i].topic);
-            a->p.parts[i].t = t;
+            a->p.parts[i].t = t != NULL && (uint32_t)a->p.parts[i].index < t->partitions ? t : NULL;
         }
         outcome = finish(s, &a->rq, &a->p, a->wait);
         if (outcome < 0)

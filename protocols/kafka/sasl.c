@@ -8,8 +8,11 @@
 
 static void on_login_end(struct login *l, const char *why)
 {
-    (void)why; /* the protocol cannot report it */
-    conn_abort(l->conn, ERR_AUTH);
+    struct kafka_session *s = CONTAINER_OF(l, struct kafka_session, login);
+
+    (void)why;                                         /* the protocol cannot report it */
+    if (s->async == NULL || !s->async->outlasts_login) /* otherwise kafka_async_end closes it */
+        conn_abort(l->conn, ERR_AUTH);
 }
 
 int kafka_login_begin(struct kafka_session *s)
@@ -133,6 +136,10 @@ int kafka_handle_sasl_authenticate(struct kafka_session *s, struct kafka_request
     verdict = login_sasl(&s->login, s->mechanism, kin_bytes(&in, "AuthBytes"), &answer);
     if (verdict == LOGIN_WAIT)
         return KAFKA_RETRY;
+    if (verdict == LOGIN_REFUSED && !kafka_view_is_current(s)) { /* the user or its password may be new */
+        buf_fini(&answer);
+        return ERR_CLOSED;
+    }
     if (verdict >= LOGIN_REFUSED) {
         buf_printf(&answer, "Authentication failed: %s%c",
                    s->login.advice != NULL            ? s->login.advice

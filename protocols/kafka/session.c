@@ -155,6 +155,7 @@ void kafka_async_begin(struct kafka_async *a, struct kafka_session *s, const str
     a->worker = s->conn->worker;
     a->rq = *rq;
     a->frame = (struct buf){0};
+    a->outlasts_login = false;
     if (keep_body) {
         size_t id_len = rq->client_id.len;
 
@@ -181,6 +182,8 @@ void kafka_async_end(struct kafka_async *a)
     if (s == NULL)
         return;
     s->async = NULL;
+    if (GM_UNLIKELY(s->login.ended))
+        conn_close_soon(s->conn, ERR_AUTH);
     conn_resume_input(s->conn);
 }
 
@@ -397,6 +400,8 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
             (outcome = kafka_admit_weight(kafka_weigh_request(rq.api->request, rq.version, rq.body), 0)) != 0)
             return refuse_request(s, err_text(outcome), key, rq.version);
     }
+    if (kafka_needs_current_view(s, key))
+        return ERR_CLOSED;
     budget_request_begin();
     outcome = rq.api->handle(s, &rq);
     budget_request_end();

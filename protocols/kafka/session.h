@@ -247,6 +247,7 @@ struct kafka_async {
     struct worker *worker;
     struct kafka_request rq; /* in `frame` */
     struct buf frame;
+    bool outlasts_login; /* its response is sent even if the login ends, which may be the request's effect */
     void (*gone)(struct kafka_async
                      *a); /* the connection went; may be NULL. It must not free what others still refer to */
 };
@@ -370,6 +371,11 @@ int kafka_wait_election(struct kafka_session *s); /* KAFKA_RETRY: the request ru
 /* ---- this node without its lease: cut_off.c ---------------------------------------------------------------- */
 /* It had a lease, and that ran out: who leads what is not known here any more. */
 bool kafka_is_cut_off(const struct kafka_session *s);
+bool kafka_view_is_current(const struct kafka_session *s);
+/* Whether the connection must close instead, because the response could deny or omit an object that exists. */
+bool kafka_needs_current_view(const struct kafka_session *s, int api_key);
+/* `code`, which says that a topic or partition does not exist, or a retriable one if the view may be outdated. */
+int16_t kafka_missing_code(const struct kafka_session *s, int16_t code);
 
 /* 22 characters of URL-safe base64, as Kafka writes its cluster ids. */
 void kafka_cluster_id_text(const struct kafka_session *s, char ret[23]);

@@ -71,9 +71,10 @@ static struct stream *stream_for(struct kafka_session *s, const struct topo_topi
     struct stream_place place;
     uint32_t partition;
 
-    *ret_code = KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
-    if (t == NULL || index < 0 || (uint32_t)index >= t->partitions)
+    if (t == NULL || index < 0 || (uint32_t)index >= t->partitions) {
+        *ret_code = kafka_missing_code(s, KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION);
         return NULL;
+    }
     st = stream_find(s->front->options.streams, t->id, (uint32_t)index);
     partition = st != NULL ? stream_partition(st) : topo_topic_home(t, (uint32_t)index);
     *ret_code = read ? kafka_reader_code(s, partition) : kafka_leader_code(s, partition);

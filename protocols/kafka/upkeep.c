@@ -10,6 +10,7 @@
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "protocols/kafka/config_table.h"
+#include "protocols/kafka/retention_policy.h"
 
 #define RETENTION_EVERY 12                    /* upkeeps: a minute */
 #define OFFSETS_EVERY 120                     /* ten minutes */
@@ -81,9 +82,7 @@ static bool look_up_retention(struct kafka_front *f, const struct kept_topic *k,
     drops = topo_topic_drops_old_records(now.topic);
     if (drops) {
         *ret_segment_bytes = topo_topic_segment_bytes(now.topic);
-        *ret = (struct stream_retention){.max_age_ms = kafka_topic_number(cfg, now.topic, "retention.ms"),
-                                         .max_bytes = kafka_topic_number(cfg, now.topic, "retention.bytes"),
-                                         .segment_ms = kafka_topic_number(cfg, now.topic, "segment.ms")};
+        *ret = kafka_topic_retention(cfg, now.view, now.topic);
     }
     topology_unpin(f->options.topology);
     return drops && (ret->max_age_ms >= 0 || ret->max_bytes >= 0);

@@ -35,14 +35,19 @@ static void store_limit(struct output_limit *to, struct output_limit l)
 
 /* ---- CONFIG ---- */
 
-void buffer_limits_format_output(const struct resp_front *f, char *text, size_t size)
+static void format_limits(const struct output_limit *limits, char *text, size_t size)
 {
     for (size_t i = 0, n = 0; i < CLIENT_CLASSES && n < size; i++) {
-        struct output_limit l = load_limit(&f->limits.output[i]);
+        struct output_limit l = load_limit(&limits[i]);
 
         n += (size_t)snprintf(text + n, size - n, "%s%s %" PRIu64 " %" PRIu64 " %" PRIu64, i == 0 ? "" : " ",
                               class_names[i], l.hard_bytes, l.soft_bytes, l.soft_seconds);
     }
+}
+
+void buffer_limits_format_output(const struct resp_front *f, char *text, size_t size)
+{
+    format_limits(f->limits.output, text, size);
 }
 
 enum client_class client_class_parse(struct slice name)
@@ -53,7 +58,8 @@ enum client_class client_class_parse(struct slice name)
     return slice_ieq(name, "replica") ? CLIENT_REPLICA : CLIENT_CLASSES;
 }
 
-const char *buffer_limits_set_output(struct resp_front *f, struct slice value, bool apply)
+/* Stores the classes that `value` names in `limits`, unless that is NULL. */
+static const char *parse_limits(struct slice value, struct output_limit *limits)
 {
     uint8_t text[1024];
     struct slice words[48];
@@ -74,12 +80,28 @@ const char *buffer_limits_set_output(struct resp_front *f, struct slice value, b
             !slice_to_i64(w[3], &seconds) || seconds < 0 || seconds > INT32_MAX)
             return "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
         l.soft_seconds = (uint64_t)seconds;
-        if (apply) {
-            store_limit(&f->limits.output[which], l);
-            __atomic_store_n(&f->limits.output_was_set, true, __ATOMIC_RELAXED);
-        }
+        if (limits != NULL)
+            store_limit(&limits[which], l);
     }
     return NULL;
+}
+
+const char *buffer_limits_set_output(struct resp_front *f, struct slice value, bool apply)
+{
+    const char *wrong = parse_limits(value, apply ? f->limits.output : NULL);
+
+    if (wrong == NULL && apply && value.len != 0)
+        __atomic_store_n(&f->limits.output_was_set, true, __ATOMIC_RELAXED);
+    return wrong;
+}
+
+void buffer_limits_edit_output(struct slice value, char *text, size_t size)
+{
+    struct output_limit limits[CLIENT_CLASSES] = {0};
+
+    (void)parse_limits(slice_str(text), limits);
+    (void)parse_limits(value, limits);
+    format_limits(limits, text, size);
 }
 
 /* ---- enforcement ---- */

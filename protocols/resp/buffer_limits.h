@@ -25,6 +25,8 @@ void buffer_limits_init(struct resp_front *f);
 void buffer_limits_format_output(const struct resp_front *f, char *text, size_t size);
 /* Validates "CLASS HARD SOFT SECONDS ...", and sets it if `apply` is true. Returns an error message or NULL. */
 const char *buffer_limits_set_output(struct resp_front *f, struct slice value, bool apply);
+/* Applies a valid value to `text`, which buffer_limits_format_output has written. */
+void buffer_limits_edit_output(struct slice value, char *text, size_t size);
 
 enum client_class client_class_parse(struct slice name); /* CLIENT_CLASSES: unknown */
 enum client_class session_class(const struct session *s);

@@ -7,9 +7,11 @@
 #include "base/mem.h"
 #include "base/vec.h"
 #include "partition/memory_accounting.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/strmap.h"
+#include "protocols/resp/swapdb.h"
 
 enum { STRIPES = 64, WORKER_BITS = 10 };
 #define MAX_KEYS 1000000u     /* Redis' default of tracking-table-max-keys */
@@ -304,7 +306,8 @@ static void send_prefix(struct track *tr, struct slice prefix, const struct chan
     buf_clear(keys);
     for (uint32_t i = 0; i < c->count; i++)
         if (slice_begins_with(c->all[i].key, prefix) &&
-            !((tr->options & TRACK_NOLOOP) && c->all[i].by == tr->s->c->id))
+            !((tr->options & TRACK_NOLOOP) && c->all[i].by == tr->s->c->id) &&
+            acl_shows_key(tr->s, session_database(tr->s), c->all[i].key))
             buf_put_lslice(keys, c->all[i].key);
     if (keys->len != 0)
         invalidate(tr, buf_slice(keys));

@@ -10,6 +10,7 @@
 #include "metrics/metrics.h"
 #include "partition/standby.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/replica_address.h"
 
 enum {
     RETRY_MS = 3,          /* between two tries of a partition that is being opened */
@@ -53,12 +54,25 @@ bool cluster_covers(const struct resp_front *f, uint32_t partition)
     return tp != NULL && tp->leader != 0 && tp->leader == topology_node_id(f->o.topology);
 }
 
+bool cluster_session_covers(const struct session *s, uint32_t partition)
+{
+    return at_replica_address(s) ? replica_covers(s, partition) : cluster_covers(s->w->front, partition);
+}
+
+bool cluster_replica_serves(const struct exec *x)
+{
+    const struct resp_front *f = x->w->front;
+
+    return !primary_command_writes(x) &&
+           (at_replica_address(x->s) || primary_is_follower(f) || partitions_are_standby(f->o.partitions));
+}
+
 bool cluster_await_opening(struct exec *x)
 {
     const struct resp_front *f = x->w->front;
 
     for (uint32_t i = 0; cluster_on(f) && i < partitions_key_count(f->o.partitions); i++) {
-        if (!cluster_answers_for(f, i) && cluster_covers(f, i) && !primary_replica_serves(x)) {
+        if (!cluster_answers_for(f, i) && cluster_covers(f, i) && !cluster_replica_serves(x)) {
             cluster_refuse(x, CLUSTER_NO_SLOT, ERR_NOT_LEADER, true);
             return true;
         }
@@ -84,7 +98,7 @@ bool cluster_node_address(struct session *s, const struct topo_node *n, char *ho
         if (address_parse(text, &local) == 0 && !local.is_unix && local.host[0] != '\0') {
             snprintf(host, size, "%s", local.host);
             topo_node_prefer_name(n, host, size);
-            *ret_port = local.port;
+            *ret_port = local.port - (s->replica_port ? __atomic_load_n(&f->replica_port_offset, __ATOMIC_RELAXED) : 0);
             return true;
         }
     }
@@ -188,6 +202,17 @@ static void write_moved(struct exec *x, const struct topology *v, uint32_t slot,
         return;
     }
     reply_errorf(&x->r, "MOVED %u %s:%u", slot, host, port);
+    if (!x->s->ctl && !x->s->replica_port) /* cluster clients also send scripts and writes to replicas */
+        ignored_redirects_note(x->s);
+}
+
+void cluster_redirect(struct exec *x, uint32_t slot)
+{
+    const struct resp_front *f = x->w->front;
+    const struct topology *v = topology_view(f->o.topology);
+    const struct topo_partition *tp = topo_partition_at(v, partitions_index_of_slot(f->o.partitions, slot));
+
+    write_moved(x, v, slot, tp == NULL ? 0 : tp->leader);
 }
 
 static void refuse(struct exec *x, uint32_t slot, int err, bool may_wait)

@@ -42,6 +42,11 @@ bool cluster_answers_for(const struct resp_front *f, uint32_t partition);
 /* The same, or it is elected and has yet to open it. Commands over all keys must not leave these out.
  * In primary mode they leave nothing out. */
 bool cluster_covers(const struct resp_front *f, uint32_t partition);
+/* The same for a client: at the replica address, the partitions of its master. */
+bool cluster_session_covers(const struct session *s, uint32_t partition);
+/* The command can run on a follower's keys without READONLY: in primary mode, on a standby or at the replica
+ * address. Scripts fail at their first write. */
+bool cluster_replica_serves(const struct exec *x);
 /* True: this node has yet to open a partition, and the command is parked or an error was written. */
 bool cluster_await_opening(struct exec *x);
 
@@ -50,6 +55,8 @@ bool cluster_common_slot(struct exec *x, const struct command_keys *keys, uint32
 /* A partition could not be entered or left: writes MOVED, CLUSTERDOWN or the error's words; or sets
  * x->outcome to EXEC_PARKED, when it is worth trying again in a moment. `may_wait`: nothing was done yet. */
 void cluster_refuse(struct exec *x, uint32_t slot, int err, bool may_wait);
+/* Writes MOVED to the slot's leader, even if that is this node, or an error if there is none. */
+void cluster_redirect(struct exec *x, uint32_t slot);
 /* Whether the command, queued in a transaction or about a shard channel, is for this node at all: else MOVED,
  * CLUSTERDOWN or CROSSSLOT was written, or it is parked. `replica_too`: a replica will do. */
 bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too);
@@ -64,6 +71,10 @@ bool cluster_await_applied(struct exec *x, const struct partition *p, int64_t en
 void cluster_retry_end(struct session *s);
 void cluster_retry_free(struct session *s);
 
+static inline bool cluster_node_is_up(const struct topo_node *n)
+{
+    return n->state == TOPO_NODE_ACTIVE || n->state == TOPO_NODE_DRAINING;
+}
 /* Where a node is told to be: what it advertises, of ourselves else the address the client reached. False:
  * that node has no RESP listener. */
 bool cluster_node_address(struct session *s, const struct topo_node *n, char *host, size_t size, uint16_t *ret_port);

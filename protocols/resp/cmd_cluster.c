@@ -1,7 +1,7 @@
 /* CLUSTER, ASKING, READONLY, READWRITE: https://redis.io/commands/?group=cluster
  *
- * Read from the topology, never from gossip. Every node is a master in CLUSTER NODES, since nearly every node
- * leads some partitions; who holds copies of which range is in CLUSTER SLOTS and SHARDS. What an administrator
+ * Read from the topology, never from gossip. Every node is a master, and may be one master's replica at another
+ * address (replica_address.h). What an administrator
  * does there by hand (ADDSLOTS, SETSLOT, MEET ...) is the controller's work here: such commands are refused with
  * the name of the command to use. */
 #include <openssl/evp.h>
@@ -13,6 +13,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/redisson.h"
+#include "protocols/resp/replica_address.h"
 
 static bool is_on(struct exec *x)
 {
@@ -25,7 +26,9 @@ static bool is_on(struct exec *x)
 /* NULL: an error was written. */
 static const struct topology *view_of(struct exec *x)
 {
-    return is_on(x) ? topology_view(x->w->front->o.topology) : NULL;
+    if (!is_on(x) || (at_replica_address(x->s) && replica_refuse_unlisted(x)))
+        return NULL;
+    return topology_view(x->w->front->o.topology);
 }
 
 /* The same for what clients route by. A node that is cut off may name leaders that are none any more, itself first of all, and a client that asks it again and again (redis-py keeps the order of its start
@@ -68,15 +71,17 @@ void cmd_readwrite(struct exec *x)
 
 enum { NODE_ID_LEN = 40 };
 
-/* 40 hex digits: SHA-1 of cluster id and node id (and, for a shard, a mark between them). */
-static void redis_id(const struct topology *v, uint32_t node, bool shard, char ret[NODE_ID_LEN + 1])
+enum id_kind { ID_MASTER, ID_REPLICA = 'r', ID_SHARD = 's' };
+
+/* 40 hex digits: SHA-1 of the cluster id, the kind and the node id. */
+static void redis_id(const struct topology *v, uint32_t node, enum id_kind kind, char ret[NODE_ID_LEN + 1])
 {
     uint8_t text[16 + 1 + 4], sum[EVP_MAX_MD_SIZE];
     size_t n = 16;
 
     memcpy(text, v->cluster_id, 16);
-    if (shard)
-        text[n++] = 's';
+    if (kind != ID_MASTER)
+        text[n++] = (uint8_t)kind;
     be32_put(text + n, node);
     CHECK(EVP_Digest(text, n + 4, sum, NULL, EVP_sha1(), NULL) == 1);
     for (int i = 0; i < NODE_ID_LEN / 2; i++)
@@ -85,257 +90,216 @@ static void redis_id(const struct topology *v, uint32_t node, bool shard, char r
 
 /* ---- walking nodes and ranges ---- */
 
-struct node_list {
-    const struct topo_node **nodes; /* owned array of borrowed nodes */
+/* An address as clients see it. */
+struct member {
+    const struct topo_node *node; /* borrowed */
+    uint32_t master;              /* 0: it is a master */
+    char id[NODE_ID_LEN + 1];
+    char host[256]; /* empty: unknown */
+    uint16_t port;
+};
+
+/* The masters by node id, each followed by its node's replica address if that is listed. */
+struct members {
+    struct session *s;
+    const struct topology *v;
+    struct member *list; /* owned */
     size_t count, cap;
 };
 
+static void add_member(struct members *all, const struct topo_node *n, uint32_t master)
+{
+    struct member *m;
+
+    if (all->count == all->cap) {
+        all->cap = MAX_OF(all->cap * 2, (size_t)8);
+        all->list = mem_realloc(all->list, all->cap * sizeof(all->list[0]));
+    }
+    m = &all->list[all->count++];
+    *m = (struct member){.node = n, .master = master};
+    redis_id(all->v, n->id, master == 0 ? ID_MASTER : ID_REPLICA, m->id);
+    if (!(master == 0 ? cluster_node_address : replica_node_address)(all->s, n, m->host, sizeof(m->host), &m->port))
+        m->host[0] = '\0';
+}
+
 static bool add_node(const struct topo_node *n, void *arg)
 {
-    struct node_list *l = arg;
+    struct members *all = arg;
+    uint32_t master = replica_master_of(all->v, n);
 
-    if (l->count == l->cap) {
-        l->cap = MAX_OF(l->cap * 2, (size_t)8);
-        l->nodes = mem_realloc(l->nodes, l->cap * sizeof(l->nodes[0]));
-    }
-    l->nodes[l->count++] = n;
+    add_member(all, n, 0);
+    if (master != 0)
+        add_member(all, n, master);
     return true;
 }
 
-static struct node_list nodes_of(const struct topology *v)
+static struct members members_of(struct session *s, const struct topology *v)
 {
-    struct node_list l = {0};
+    struct members all = {.s = s, .v = v};
 
-    topo_each_node(v, add_node, &l);
-    return l;
+    topo_each_node(v, add_node, &all);
+    return all;
 }
 
-/* A run of partitions with one leader and the same replicas in the same order. */
+#define EACH_MEMBER(m, all) for (const struct member *m = (all)->list; m != (all)->list + (all)->count; m++)
+
+static bool is_master(const struct member *m, uint32_t node)
+{
+    return m->master == 0 && m->node->id == node;
+}
+
+/* Writes an array element for the master and then for each of its replicas. Returns their number. */
+static size_t reply_shard_members(struct exec *x, const struct members *all, uint32_t master,
+                                  void (*write)(struct exec *x, const struct member *m))
+{
+    size_t n = 0;
+
+    for (int replicas = 0; replicas < 2; replicas++) {
+        EACH_MEMBER(m, all) {
+            if (replicas ? m->master == master : is_master(m, master)) {
+                write(x, m);
+                n++;
+            }
+        }
+    }
+    return n;
+}
+
+/* A run of slots with one leader. */
 struct range {
-    const struct topo_partition *p; /* the first of them */
-    uint32_t first, last;           /* slots */
+    uint32_t leader, first, last;
 };
 
-static bool same_replicas(const struct topo_partition *a, const struct topo_partition *b)
+static uint32_t leader_of_slot(const struct topology *v, uint32_t slot)
 {
-    return a->replica_count == b->replica_count &&
-           memcmp(a->members, b->members, a->replica_count * sizeof(a->members[0])) == 0;
+    const struct topo_partition *p = topo_partition_at(v, topo_slot_owner(v, slot));
+
+    return p == NULL || topo_node_find(v, p->leader) == NULL ? 0 : p->leader;
 }
 
 /* The next range with a leader from slot *at on; false: no more. */
 static bool next_range(const struct topology *v, uint32_t *at, struct range *ret)
 {
-    for (; *at < SLOT_COUNT; *at = topo_slot_run_end(v, *at)) {
-        const struct topo_partition *p = topo_partition_at(v, topo_slot_owner(v, *at));
-
-        if (p == NULL || p->leader == 0)
-            continue;
-        *ret = (struct range){.p = p, .first = *at};
-        for (; *at < SLOT_COUNT; *at = topo_slot_run_end(v, *at)) {
-            const struct topo_partition *q = topo_partition_at(v, topo_slot_owner(v, *at));
-
-            if (q->leader != p->leader || !same_replicas(q, p))
-                break;
-        }
-        ret->last = *at - 1;
-        return true;
-    }
-    return false;
-}
-
-static bool is_up(const struct topo_node *n)
-{
-    return n->state == TOPO_NODE_ACTIVE || n->state == TOPO_NODE_DRAINING;
+    while (*at < SLOT_COUNT && leader_of_slot(v, *at) == 0)
+        *at = topo_slot_run_end(v, *at);
+    if (*at == SLOT_COUNT)
+        return false;
+    *ret = (struct range){.leader = leader_of_slot(v, *at), .first = *at};
+    while (*at < SLOT_COUNT && leader_of_slot(v, *at) == ret->leader)
+        *at = topo_slot_run_end(v, *at);
+    ret->last = *at - 1;
+    return true;
 }
 
 /* ---- SLOTS ---- */
 
-static void slots_node(struct exec *x, const struct topology *v, const struct topo_node *n)
+static void slots_node(struct exec *x, const struct member *m)
 {
-    char host[256], id[NODE_ID_LEN + 1];
-    uint16_t port = 0;
-
-    if (!cluster_node_address(x->s, n, host, sizeof(host), &port))
-        host[0] = '\0';
-    redis_id(v, n->id, false, id);
     reply_array(&x->r, 4);
-    if (host[0] == '\0')
+    if (m->host[0] == '\0')
         reply_null(&x->r); /* "unknown endpoint": never an empty host, which some clients dial for ever */
     else
-        reply_bulk_str(&x->r, host);
-    reply_int(&x->r, port);
-    reply_bulk_str(&x->r, id);
+        reply_bulk_str(&x->r, m->host);
+    reply_int(&x->r, m->port);
+    reply_bulk_str(&x->r, m->id);
     reply_array(&x->r, 0);
 }
 
-static uint32_t live_replicas(const struct topology *v, const struct topo_partition *p, const struct topo_node **ret)
-{
-    uint32_t n = 0;
-
-    for (uint32_t i = 0; i < p->replica_count; i++) {
-        const struct topo_node *node = topo_node_find(v, p->members[i]);
-
-        if (node != NULL && node->id != p->leader && is_up(node) && topo_is_insync(p, node->id))
-            ret[n++] = node;
-    }
-    return n;
-}
-
-static void slots_entry(struct exec *x, const struct topology *v, const struct range *r, uint32_t first, uint32_t last,
-                        bool with_replicas)
-{
-    const struct topo_node *replicas[TOPO_REPLICAS_MAX];
-    uint32_t n = with_replicas ? live_replicas(v, r->p, replicas) : 0;
-
-    reply_array(&x->r, 3 + n);
-    reply_int(&x->r, first);
-    reply_int(&x->r, last);
-    slots_node(x, v, topo_node_find(v, r->p->leader));
-    for (uint32_t i = 0; i < n; i++)
-        slots_node(x, v, replicas[i]);
-}
-
-/* With useReplicas, node-redis closes its connection to a master that is also listed as a replica. Without
- * replicas it reads from the leaders. Frameworks append their own name to the library name. */
-static bool accepts_mixed_roles(const struct session *s)
-{
-    static const char name[] = "node-redis";
-
-    return s->lib_name == NULL || strncmp(s->lib_name, name, sizeof(name) - 1) != 0;
-}
-
-/* Some clients (redis-py) take for a node's only role the one they read first, and here a node leads some ranges
- * and copies others. So each leader's first range begins with a slot named alone, and these come before all
- * entries that name replicas. */
 void cmd_cluster_slots(struct exec *x)
 {
     const struct topology *v = map_of(x);
-    struct node_list seen = {0};
     size_t count = 0, at_reply;
+    struct members all;
     struct range r;
 
     if (v == NULL)
         return;
+    all = members_of(x->s, v);
     at_reply = reply_deferred_begin(&x->r);
-    for (int pass = 0; pass < 2; pass++) {
-        seen.count = 0;
-        for (uint32_t at = 0; next_range(v, &at, &r);) {
-            const struct topo_node *leader = topo_node_find(v, r.p->leader);
-            bool first = true;
+    for (uint32_t at = 0; next_range(v, &at, &r); count++) {
+        size_t at_entry = reply_deferred_begin(&x->r);
 
-            if (leader == NULL)
-                continue;
-            for (size_t i = 0; i < seen.count; i++)
-                first = first && seen.nodes[i] != leader;
-            if (first)
-                add_node(leader, &seen);
-            if (pass == 0 && first) {
-                slots_entry(x, v, &r, r.first, r.first, false);
-                count++;
-            } else if (pass == 1 && (!first || r.last > r.first)) {
-                slots_entry(x, v, &r, first ? r.first + 1 : r.first, r.last, accepts_mixed_roles(x->s));
-                count++;
-            }
-        }
+        reply_int(&x->r, r.first);
+        reply_int(&x->r, r.last);
+        reply_deferred_array(&x->r, at_entry, 2 + reply_shard_members(x, &all, r.leader, slots_node));
     }
     reply_deferred_array(&x->r, at_reply, count);
-    mem_free(seen.nodes);
+    mem_free(all.list);
 }
 
 /* ---- SHARDS ---- */
 
-static void shards_node(struct exec *x, const struct topology *v, const struct topo_node *n, bool leader)
+static const char *host_text(const struct member *m)
 {
-    char host[256], id[NODE_ID_LEN + 1];
-    uint16_t port = 0;
-    bool known = cluster_node_address(x->s, n, host, sizeof(host), &port);
+    return m->host[0] != '\0' ? m->host : "?";
+}
 
-    redis_id(v, n->id, false, id);
+static void shards_node(struct exec *x, const struct member *m)
+{
     reply_map(&x->r, conn_is_tls(x->s->c) ? 8 : 7);
     reply_bulk_str(&x->r, "id");
-    reply_bulk_str(&x->r, id);
+    reply_bulk_str(&x->r, m->id);
     reply_bulk_str(&x->r, "port");
-    reply_int(&x->r, port);
+    reply_int(&x->r, m->port);
     if (conn_is_tls(x->s->c)) { /* some clients look here, others take "port" */
         reply_bulk_str(&x->r, "tls-port");
-        reply_int(&x->r, port);
+        reply_int(&x->r, m->port);
     }
     reply_bulk_str(&x->r, "ip");
-    reply_bulk_str(&x->r, known ? host : "?");
+    reply_bulk_str(&x->r, host_text(m));
     reply_bulk_str(&x->r, "endpoint");
-    reply_bulk_str(&x->r, known ? host : "?");
+    reply_bulk_str(&x->r, host_text(m));
     reply_bulk_str(&x->r, "role");
-    reply_bulk_str(&x->r, leader ? "master" : "replica");
-    /* Positions are a partition's, not a node's: how far a replica is behind is in `gomsgctl cluster partitions`. */
+    reply_bulk_str(&x->r, m->master == 0 ? "master" : "replica");
+    /* Offsets belong to partitions, not to nodes: `gomsgctl cluster partitions` shows a replica's lag. */
     reply_bulk_str(&x->r, "replication-offset");
     reply_int(&x->r, 0);
     reply_bulk_str(&x->r, "health");
-    reply_bulk_str(&x->r, is_up(n) ? "online" : "fail");
+    reply_bulk_str(&x->r, cluster_node_is_up(m->node) ? "online" : "fail");
 }
 
-static bool same_shard(const struct topo_partition *a, const struct topo_partition *b)
+static size_t count_ranges(const struct topology *v, uint32_t leader)
 {
-    return a->leader == b->leader && same_replicas(a, b);
-}
-
-/* The ranges of one shard: all those like `p`. */
-static void shard_slots(struct exec *x, const struct topology *v, const struct topo_partition *p)
-{
-    size_t at_reply = reply_deferred_begin(&x->r), n = 0;
+    size_t n = 0;
     struct range r;
 
-    for (uint32_t at = 0; next_range(v, &at, &r);) {
-        if (!same_shard(r.p, p))
-            continue;
-        reply_int(&x->r, r.first);
-        reply_int(&x->r, r.last);
-        n += 2;
-    }
-    reply_deferred_array(&x->r, at_reply, n);
-}
-
-static void shard_entry(struct exec *x, const struct topology *v, const struct topo_partition *p)
-{
-    size_t at_reply, n = 0;
-
-    reply_map(&x->r, 2);
-    reply_bulk_str(&x->r, "slots");
-    shard_slots(x, v, p);
-    reply_bulk_str(&x->r, "nodes");
-    at_reply = reply_deferred_begin(&x->r);
-    shards_node(x, v, topo_node_find(v, p->leader), true);
-    n++;
-    for (uint32_t i = 0; i < p->replica_count; i++) {
-        const struct topo_node *node = topo_node_find(v, p->members[i]);
-
-        if (node == NULL || node->id == p->leader)
-            continue;
-        shards_node(x, v, node, false);
-        n++;
-    }
-    reply_deferred_array(&x->r, at_reply, n);
+    for (uint32_t at = 0; next_range(v, &at, &r);)
+        n += r.leader == leader;
+    return n;
 }
 
 void cmd_cluster_shards(struct exec *x)
 {
     const struct topology *v = map_of(x);
     size_t at_reply, count = 0;
-    struct range r, before;
+    struct members all;
 
     if (v == NULL)
         return;
+    all = members_of(x->s, v);
     at_reply = reply_deferred_begin(&x->r);
-    for (uint32_t at = 0; next_range(v, &at, &r);) {
-        bool known = topo_node_find(v, r.p->leader) == NULL;
+    EACH_MEMBER(m, &all) {
+        size_t ranges = m->master == 0 ? count_ranges(v, m->node->id) : 0, at_nodes;
+        struct range r;
 
-        for (uint32_t k = 0; !known && next_range(v, &k, &before) && before.first != r.first;)
-            known = same_shard(before.p, r.p);
-        if (known)
+        if (ranges == 0)
             continue;
-        shard_entry(x, v, r.p);
+        reply_map(&x->r, 2);
+        reply_bulk_str(&x->r, "slots");
+        reply_array(&x->r, 2 * ranges);
+        for (uint32_t at = 0; next_range(v, &at, &r);) {
+            if (r.leader == m->node->id) {
+                reply_int(&x->r, r.first);
+                reply_int(&x->r, r.last);
+            }
+        }
+        reply_bulk_str(&x->r, "nodes");
+        at_nodes = reply_deferred_begin(&x->r);
+        reply_deferred_array(&x->r, at_nodes, reply_shard_members(x, &all, m->node->id, shards_node));
         count++;
     }
     reply_deferred_array(&x->r, at_reply, count);
+    mem_free(all.list);
 }
 
 /* ---- NODES, REPLICAS ---- */
@@ -378,57 +342,41 @@ static void node_slots(const struct session *s, const struct topology *v, uint32
 }
 
 /* "id ip:port@cport[,hostname] flags master ping pong epoch link slots", as Redis' clusterGenNodeDescription. */
-static void node_line(struct exec *x, const struct topology *v, const struct topo_node *n, uint32_t master, struct buf *b)
+static void node_line(struct exec *x, const struct topology *v, const struct member *m, struct buf *b)
 {
-    char host[256] = "?", id[NODE_ID_LEN + 1], master_id[NODE_ID_LEN + 1] = "-";
-    uint16_t port = 0;
-    bool myself = n->id == topology_node_id(x->w->front->o.topology);
+    const struct topo_node *n = m->node;
+    char master_id[NODE_ID_LEN + 1] = "-";
+    bool is_local = n->id == topology_node_id(x->w->front->o.topology), is_up = is_local || cluster_node_is_up(n);
 
-    cluster_node_address(x->s, n, host, sizeof(host), &port);
-    redis_id(v, n->id, false, id);
-    if (master != 0)
-        redis_id(v, master, false, master_id);
-    buf_printf(b, "%s %s:%u@%u", id, host, port, n->endpoints[TOPO_BUS].port);
-    redisson_append_alias(x->s, v, n->id, host, b);
-    buf_printf(b, " %s%s%s %s 0 0 %d %s",
-               myself ? "myself," : "", master != 0 ? "slave" : "master", is_up(n) || myself ? "" : ",fail", master_id,
-               epoch_of(v, n->id), is_up(n) || myself ? "connected" : "disconnected");
-    if (master == 0)
+    if (m->master != 0)
+        redis_id(v, m->master, ID_MASTER, master_id);
+    buf_printf(b, "%s %s:%u@%u", m->id, host_text(m), m->port, n->endpoints[TOPO_BUS].port);
+    redisson_append_alias(x->s, v, n->id, m->host, b);
+    buf_printf(b, " %s%s%s %s 0 0 %d %s", is_local && (m->master != 0) == at_replica_address(x->s) ? "myself," : "",
+               m->master != 0 ? "slave" : "master", is_up ? "" : ",fail", master_id,
+               epoch_of(v, m->master != 0 ? m->master : n->id), is_up ? "connected" : "disconnected");
+    if (m->master == 0)
         node_slots(x->s, v, n->id, b);
 }
 
 void cmd_cluster_nodes(struct exec *x)
 {
     const struct topology *v = view_of(x);
-    struct node_list l;
+    struct members all;
     struct buf b = {0};
 
     if (v == NULL)
         return;
-    l = nodes_of(v);
-    for (size_t i = 0; i < l.count; i++) {
-        node_line(x, v, l.nodes[i], 0, &b);
+    all = members_of(x->s, v);
+    EACH_MEMBER(m, &all) {
+        if (m->master != 0 && redisson_is_client(x->s) && !at_replica_address(x->s))
+            continue;
+        node_line(x, v, m, &b);
         buf_put_u8(&b, '\n');
     }
     reply_verbatim(&x->r, "txt", buf_slice(&b));
     buf_fini(&b);
-    mem_free(l.nodes);
-}
-
-static const struct topo_node *node_by_redis_id(const struct topology *v, struct slice id)
-{
-    struct node_list l = nodes_of(v);
-    const struct topo_node *found = NULL;
-
-    for (size_t i = 0; i < l.count && found == NULL; i++) {
-        char text[NODE_ID_LEN + 1];
-
-        redis_id(v, l.nodes[i]->id, false, text);
-        if (slice_eq(id, slice_str(text)))
-            found = l.nodes[i];
-    }
-    mem_free(l.nodes);
-    return found;
+    mem_free(all.list);
 }
 
 static bool replicates(const struct topology *v, uint32_t node, uint32_t leader)
@@ -442,48 +390,65 @@ static bool replicates(const struct topology *v, uint32_t node, uint32_t leader)
     return false;
 }
 
-uint32_t cluster_followers(const struct resp_front *f)
-{
-    const struct topology *v = topology_view(f->o.topology);
-    uint32_t me = topology_node_id(f->o.topology), n = 0;
-    struct node_list l = nodes_of(v);
+struct follower_count {
+    const struct topology *v;
+    uint32_t leader, count;
+};
 
-    for (size_t i = 0; i < l.count; i++)
-        n += l.nodes[i]->id != me && is_up(l.nodes[i]) && replicates(v, l.nodes[i]->id, me);
-    mem_free(l.nodes);
-    return n;
+static bool count_follower(const struct topo_node *n, void *arg)
+{
+    struct follower_count *c = arg;
+
+    c->count += n->id != c->leader && cluster_node_is_up(n) && replicates(c->v, n->id, c->leader);
+    return true;
 }
 
-/* Nodes that hold a copy of something this one leads. */
-void cmd_cluster_replicas(struct exec *x)
+uint32_t cluster_followers(const struct resp_front *f)
 {
-    const struct topology *v = view_of(x);
-    const struct topo_node *leader;
-    struct node_list l;
-    size_t at_reply, n = 0;
+    struct follower_count c = {.v = topology_view(f->o.topology), .leader = topology_node_id(f->o.topology)};
 
-    if (v == NULL)
-        return;
-    leader = node_by_redis_id(v, x->argv[2]);
-    if (leader == NULL) {
-        reply_errorf(&x->r, "ERR Unknown node %.*s", (int)MIN_OF(x->argv[2].len, (size_t)128),
-                     (const char *)x->argv[2].data);
-        return;
-    }
-    l = nodes_of(v);
-    at_reply = reply_deferred_begin(&x->r);
-    for (size_t i = 0; i < l.count; i++) {
+    topo_each_node(c.v, count_follower, &c);
+    return c.count;
+}
+
+static void reply_replica_lines(struct exec *x, const struct members *all, uint32_t master)
+{
+    size_t at_reply = reply_deferred_begin(&x->r), n = 0;
+
+    EACH_MEMBER(m, all) {
         struct buf b = {0};
 
-        if (l.nodes[i] == leader || !replicates(v, l.nodes[i]->id, leader->id))
+        if (m->master != master)
             continue;
-        node_line(x, v, l.nodes[i], leader->id, &b);
+        node_line(x, all->v, m, &b);
         reply_bulk(&x->r, buf_slice(&b));
         buf_fini(&b);
         n++;
     }
     reply_deferred_array(&x->r, at_reply, n);
-    mem_free(l.nodes);
+}
+
+void cmd_cluster_replicas(struct exec *x)
+{
+    const struct topology *v = view_of(x);
+    const struct member *named = NULL;
+    struct members all;
+
+    if (v == NULL)
+        return;
+    all = members_of(x->s, v);
+    EACH_MEMBER(m, &all) {
+        if (slice_eq(x->argv[2], slice_str(m->id)))
+            named = m;
+    }
+    if (named == NULL)
+        reply_errorf(&x->r, "ERR Unknown node %.*s", (int)MIN_OF(x->argv[2].len, (size_t)128),
+                     (const char *)x->argv[2].data);
+    else if (named->master != 0)
+        reply_error(&x->r, "ERR The specified node is not a master");
+    else
+        reply_replica_lines(x, &all, named->node->id);
+    mem_free(all.list);
 }
 
 /* ---- INFO, MYID, slots of keys ---- */
@@ -494,7 +459,7 @@ void cmd_cluster_info(struct exec *x)
     const struct topology *v = view_of(x);
     uint32_t ok = 0, size = 0;
     int32_t epoch = 0;
-    struct node_list l;
+    struct members all;
     struct buf b = {0};
     struct range r;
 
@@ -502,9 +467,9 @@ void cmd_cluster_info(struct exec *x)
         return;
     for (uint32_t at = 0; next_range(v, &at, &r);)
         ok += r.last - r.first + 1;
-    l = nodes_of(v);
-    for (size_t i = 0; i < l.count; i++) {
-        int32_t e = epoch_of(v, l.nodes[i]->id);
+    all = members_of(x->s, v);
+    EACH_MEMBER(m, &all) {
+        int32_t e = m->master == 0 ? epoch_of(v, m->node->id) : 0;
 
         size += e > 0;
         epoch = MAX_OF(epoch, e);
@@ -514,30 +479,30 @@ void cmd_cluster_info(struct exec *x)
                "cluster_slots_fail:%u\r\ncluster_known_nodes:%zu\r\ncluster_size:%u\r\ncluster_current_epoch:%d\r\n"
                "cluster_my_epoch:%d\r\n",
                ok == CLUSTER_SLOTS && partitions_lease_ok(f->o.partitions) ? "ok" : "fail", CLUSTER_SLOTS, ok,
-               CLUSTER_SLOTS - ok, l.count, size, epoch, epoch_of(v, topology_node_id(f->o.topology)));
+               CLUSTER_SLOTS - ok, all.count, size, epoch, epoch_of(v, topology_node_id(f->o.topology)));
     reply_verbatim(&x->r, "txt", buf_slice(&b));
     buf_fini(&b);
-    mem_free(l.nodes);
+    mem_free(all.list);
 }
 
-static void my_id(struct exec *x, bool shard)
+static void reply_id(struct exec *x, uint32_t node, enum id_kind kind)
 {
     char id[NODE_ID_LEN + 1];
 
-    if (!is_on(x))
-        return;
-    redis_id(topology_view(x->w->front->o.topology), topology_node_id(x->w->front->o.topology), shard, id);
+    redis_id(topology_view(x->w->front->o.topology), node, kind, id);
     reply_bulk_str(&x->r, id);
 }
 
 void cmd_cluster_myid(struct exec *x)
 {
-    my_id(x, false);
+    if (is_on(x))
+        reply_id(x, topology_node_id(x->w->front->o.topology), at_replica_address(x->s) ? ID_REPLICA : ID_MASTER);
 }
 
 void cmd_cluster_myshardid(struct exec *x)
 {
-    my_id(x, true);
+    if (view_of(x) != NULL)
+        reply_id(x, at_replica_address(x->s) ? replica_own_master(x->s) : topology_node_id(x->w->front->o.topology), ID_SHARD);
 }
 
 void cmd_cluster_keyslot(struct exec *x)

@@ -11,8 +11,8 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/config_commit.h"
 #include "protocols/resp/admin/config_parameters.h"
-#include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/primary/shared_parameters.h"
+#include "protocols/resp/transaction.h"
 
 /* ---- GET ---- */
 
@@ -92,24 +92,19 @@ static void cannot_set(struct exec *x, struct slice name, struct slice why)
                  (int)MIN_OF(why.len, (size_t)200), (const char *)why.data);
 }
 
-/* The local value of a cluster-wide option may be uncommitted, so an equal one is proposed again. A standby
- * would refuse that. */
-static bool is_unchanged(const struct resp_front *f, const char *name, struct slice value, struct slice now)
+/* An option by its own name. Naming the current value is no error where the option cannot change. */
+static bool collect_option(struct exec *x, struct slice name, struct slice value, struct config_values *values)
 {
-    return slice_eq(value, now) && (!config_is_shared(f->o.config, name) || partitions_are_standby(f->o.partitions));
-}
-
-/* An option of ours by its own name. */
-static bool set_own(struct exec *x, struct slice name, struct slice value, bool apply)
-{
+    const struct resp_front *f = x->w->front;
     struct buf errors = {0}, now = {0};
     char *key = mem_strdup_slice(name), *word = mem_strdup_slice(value);
-    int err = ERR_NOT_FOUND;
+    int err = f->o.config == NULL ? ERR_NOT_FOUND : config_get(f->o.config, key, &now);
+    bool unchanged = slice_eq(value, buf_slice(&now));
 
-    if (x->w->front->o.config != NULL && config_get(x->w->front->o.config, key, &now) == 0)
-        err = apply && !is_unchanged(x->w->front, key, value, buf_slice(&now))
-                  ? config_set_awaited(x->w->front->o.config, key, word, x->config_waiter, &errors)
-                  : 0;
+    if (err == 0 && !(unchanged && config_is_shared(f->o.config, key) && partitions_are_standby(f->o.partitions)))
+        err = config_change_set(&values->options, key, word, &errors);
+    if (err == ERR_READ_ONLY && unchanged)
+        err = 0;
     if (err == ERR_NOT_FOUND)
         reply_errorf(&x->r, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
                      (int)MIN_OF(name.len, (size_t)128), (const char *)name.data);
@@ -122,11 +117,31 @@ static bool set_own(struct exec *x, struct slice name, struct slice value, bool 
     return err == 0;
 }
 
-/* One pair: checked, and with `apply` done. False: the error was written. */
-static bool set_one(struct exec *x, struct slice name, struct slice value, bool apply)
+static bool collect_parameter(struct exec *x, struct slice name, struct slice value, struct config_values *values)
 {
     const struct parameter *p = parameter_find(name);
+    bool is_shared = shared_parameters_cover(x->w->front, p);
+    struct buf *list = is_shared ? &values->shared : &values->parameters;
     const char *wrong;
+
+    x->config_change = is_shared ? NULL : &values->options; /* every node adopts a shared one from the topology */
+    wrong = parameter_set(x, p, value, false);
+    x->config_change = NULL;
+    if (wrong != NULL) {
+        cannot_set(x, name, slice_str(wrong));
+        return false;
+    }
+    if (p->kept && !is_shared) /* its option is all there is to set */
+        return true;
+    buf_put_lslice(list, slice_str(p->name));
+    buf_put_lslice(list, value);
+    return true;
+}
+
+/* Validates one pair and adds it to `values`. False: the error was written. */
+static bool collect_pair(struct exec *x, struct slice name, struct slice value, struct config_values *values)
+{
+    const struct parameter *p = parameter_find(name);
 
     if (name.len > 9 && slice_ieq(slice_of(name.data, 9), "security.") && !acl_administers(x->s)) {
         cannot_set(x, name, SLICE_LIT("log in as a user with the tag administrator"));
@@ -136,12 +151,7 @@ static bool set_one(struct exec *x, struct slice name, struct slice value, bool 
         cannot_set(x, name, SLICE_LIT("this option is not a Redis option: it needs the tag administrator, or a rule for verb:config.set"));
         return false;
     }
-    if (p == NULL)
-        return set_own(x, name, value, apply);
-    wrong = parameter_set(x, p, value, apply);
-    if (wrong != NULL)
-        cannot_set(x, name, slice_str(wrong));
-    return wrong == NULL;
+    return (p == NULL ? collect_option : collect_parameter)(x, name, value, values);
 }
 
 static void tell_audit(struct exec *x, struct slice name, struct slice value)
@@ -173,86 +183,94 @@ static bool named_twice(struct exec *x)
     return false;
 }
 
-/* Adds the value that a parameter or an option has now to `values`, as an lslice. */
-static void note_value(struct exec *x, struct slice name, struct buf *values)
+/* Validates the whole command. `ret_password` is its new requirepass, if any. False: the error was written. */
+static bool collect_command(struct exec *x, struct config_values *values, struct slice *ret_password)
 {
-    const struct parameter *p = parameter_find(name);
-    char text[PARAMETER_TEXT_MAX], *key = mem_strdup_slice(name);
-    struct buf now = {0};
-
-    if (p != NULL)
-        parameter_text(x, p, text, sizeof(text));
-    else
-        (void)config_get(x->w->front->o.config, key, &now);
-    buf_put_lslice(values, p != NULL ? slice_str(text) : buf_slice(&now));
-    buf_fini(&now);
-    mem_free(key);
+    *ret_password = SLICE_NONE;
+    if (x->argc % 2 != 0) {
+        reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", x->cmd->fullname);
+        return false;
+    }
+    if (x->argc > 256) {
+        exec_syntax_error(x);
+        return false;
+    }
+    if (named_twice(x))
+        return false;
+    for (uint32_t i = 2; i < x->argc; i += 2) {
+        if (!collect_pair(x, x->argv[i], x->argv[i + 1], values))
+            return false;
+        if (exec_arg_is(x, i, "requirepass") && !parameters_is_password(x, x->argv[i + 1]))
+            *ret_password = x->argv[i + 1].len == 0 ? SLICE_LIT("") : x->argv[i + 1];
+    }
+    return ret_password->data == NULL || acl_may_set_default_password(x);
 }
 
-/* All pairs, or none: one that is refused only now takes back those in front of it. False: the error was written. */
-static bool apply_all(struct exec *x)
+/* Adds the later CONFIG SETs of the running EXEC, except those that will be refused. */
+static void collect_transaction(struct exec *x, struct config_values *all)
 {
-    struct buf before = {0}, unused = {0};
-    struct exec quiet = {.s = x->s, .w = x->w, .r = {.out = &unused, .proto = 2}};
-    struct reader r;
-    uint32_t at = 2;
-    bool several = x->argc > 4;
+    struct buf unsent = {0};
+    struct exec later = {.s = x->s, .w = x->w, .r = {.out = &unsent, .proto = 2}};
+    struct slice password;
 
-    for (uint32_t i = 2; i < x->argc; i += 2)
-        note_value(x, x->argv[i], &before);
-    if (several)
-        maxmemory_begin_change(x->w->front);
-    while (at < x->argc && set_one(x, x->argv[at], x->argv[at + 1], true))
-        at += 2;
-    r = reader_of(buf_slice(&before));
-    for (uint32_t i = 2; at < x->argc && i < at; i += 2)
-        (void)set_one(&quiet, x->argv[i], reader_lslice(&r), true);
-    if (several)
-        maxmemory_end_change(x->w->front);
-    buf_fini(&before);
-    buf_fini(&unused);
-    return at == x->argc;
+    for (uint32_t ahead = 1; transaction_peek(&later, ahead); ahead++) {
+        struct config_values values = {.options = config_change_of(all->options.cfg)};
+
+        if (later.cmd->id == COMMAND_CONFIG_SET && !(x->s->restricted && acl_refuse_queued(&later)) &&
+            collect_command(&later, &values, &password))
+            config_values_add(all, &values);
+        config_values_fini(&values);
+        buf_clear(&unsent);
+    }
+    buf_fini(&unsent);
+}
+
+/* Within EXEC, replaces the values with those that this command is to apply. False: the error was written. */
+static bool join_transaction(struct exec *x, struct config_values *values)
+{
+    enum transaction_config *state = x->cmd->id == COMMAND_CONFIG_SET ? transaction_config(x->s) : NULL;
+    struct config_values all = {.options = config_change_of(values->options.cfg)};
+
+    if (state == NULL || *state == TX_CONFIG_ONE_BY_ONE)
+        return true;
+    if (*state == TX_CONFIG_FAILED) {
+        reply_error(&x->r, "ERR CONFIG SET failed together with an earlier one of this transaction");
+        return false;
+    }
+    if (*state == TX_CONFIG_UNDECIDED) {
+        config_values_add(&all, values);
+        collect_transaction(x, &all);
+        *state = config_values_need_cluster(&all) ? TX_CONFIG_FAILED : TX_CONFIG_ONE_BY_ONE; /* until it commits */
+    }
+    config_values_fini(*state == TX_CONFIG_ONE_BY_ONE ? &all : values);
+    if (*state != TX_CONFIG_ONE_BY_ONE)
+        *values = all;
+    return true;
+}
+
+static bool options_fit_together(struct exec *x, const struct config_values *values)
+{
+    struct buf errors = {0};
+    bool fit = values->options.entries == NULL || config_change_check(&values->options, &errors) == 0;
+
+    if (!fit)
+        cannot_set(x, x->argv[2], buf_slice(&errors));
+    buf_fini(&errors);
+    return fit;
 }
 
 void cmd_config_set(struct exec *x)
 {
-    uint32_t new_password = 0;
-    bool blocked;
+    struct config_values values = {.options = config_change_of(x->w->front->o.config)};
+    struct slice password;
 
-    if (x->argc % 2 != 0) {
-        reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", x->cmd->fullname);
-        return;
-    }
-    if (x->argc > 256) {
-        exec_syntax_error(x);
-        return;
-    }
-    /* All are checked before the first is changed. */
-    if (named_twice(x))
-        return;
-    for (uint32_t i = 2; i < x->argc; i += 2)
-        if (!set_one(x, x->argv[i], x->argv[i + 1], false))
-            return;
-    for (uint32_t i = 2; i < x->argc; i += 2)
-        if (exec_arg_is(x, i, "requirepass") && !parameters_is_password(x, x->argv[i + 1]))
-            new_password = i + 1;
-    if (new_password != 0 && !acl_may_set_default_password(x))
-        return;
-    config_commit_begin(x);
-    if (!apply_all(x)) {
-        (void)config_commit_end(x, false);
+    if (!collect_command(x, &values, &password) || !join_transaction(x, &values) || !options_fit_together(x, &values)) {
+        config_values_fini(&values);
         return;
     }
     for (uint32_t i = 2; i < x->argc && audit_is_on(); i += 2)
         tell_audit(x, x->argv[i], x->argv[i + 1]);
-    /* Shared parameters and the password are proposed after the options, so their reply waits for those too. */
-    blocked = shared_parameters_store(x, new_password == 0 && !x->in_exec);
-    if (config_commit_end(x, !blocked && new_password == 0) || blocked)
-        return;
-    if (new_password != 0)
-        acl_set_default_password(x, x->argv[new_password]);
-    else
-        reply_ok(&x->r);
+    config_commit(x, &values, password);
 }
 
 /* ---- REWRITE ---- */

@@ -14,6 +14,7 @@
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/replication/role.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/primary/sentinel.h"
 
@@ -57,7 +58,7 @@ void cmd_select(struct exec *x)
         reply_error(&x->r, "ERR SELECT is not allowed in cluster mode");
         return;
     }
-    if (db < 0 || db >= databases_count(x->w->front)) {
+    if (db < 0 || (db >= databases_limit(x->w->front) && db >= databases_count(x->w->front))) {
         reply_error(&x->r, "ERR DB index is out of range");
         return;
     }
@@ -168,7 +169,7 @@ void cmd_hello(struct exec *x)
     } else {
         reply_bulk_str(&x->r, cluster_has_slots(x->w->front) ? "cluster" : "standalone");
         reply_bulk_str(&x->r, "role");
-        reply_bulk_str(&x->r, primary_reports_replica(x->w->front) ? "replica" : "master");
+        reply_bulk_str(&x->r, role_is_replica(s) ? "replica" : "master");
     }
     reply_bulk_str(&x->r, "modules");
     if (s->sentinel_port)

@@ -270,7 +270,7 @@ static bool try_count_keys(struct exec *x, uint64_t *ret, uint32_t *ret_random)
     if (x->in_exec || x->guards_count != 0 || x->w->hold != NULL)
         return false;
     for (uint32_t i = 0; i < count; i++) {
-        if (cluster && !cluster_covers(f, i))
+        if (cluster && !cluster_session_covers(x->s, i))
             continue;
         if (!partition_try_count_keys(partitions_get(f->o.partitions, i), x->s->db, &n))
             return false;

@@ -19,15 +19,19 @@
 #include "base/slots.h"
 #include "partition/slot_split.h"
 #include "partition/standby.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keys.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/replica_address.h"
 #include "protocols/resp/slowlog.h"
+#include "protocols/resp/swapdb.h"
 
 enum { SLICE_US = 200, SLICE_KEYS = 2048, STEP_KEYS = 64, COPY_MAX = 16384, PIECE_BYTES = 256 << 10 };
 
 struct keys_walk {
+    const struct session *s; /* borrowed */
     struct reply *r;
     struct slice pattern; /* NULL data: all */
     enum kv_type type;    /* KV_NONE: all */
@@ -47,6 +51,8 @@ static void keys_visit(struct slice key, enum kv_type type, void *arg)
     if (walk->no_type || (walk->type != KV_NONE && walk->type != type))
         return;
     if (walk->pattern.data != NULL && !slice_glob(walk->pattern, key, false))
+        return;
+    if (walk->s->acl != NULL && !acl_shows_key(walk->s, session_database(walk->s), key))
         return;
     reply_bulk(walk->r, key);
     walk->replied++;
@@ -79,6 +85,7 @@ struct keys_job {
     struct keys_walk walk;
     uint64_t us;       /* all slices */
     int error;
+    uint32_t master; /* at the replica address: whose keys it lists */
     uint32_t slot_version, partitions; /* when the walk of this partition began */
     struct keys_end *ends; /* owned, one a partition; NULL when replies wait for nothing */
     uint8_t pattern[];
@@ -160,7 +167,7 @@ static int walk_partition(struct keys_job *j, uint64_t until_us, uint64_t visite
     struct partition_guard g;
     int err = partition_enter_for_read(p, j->db, &j->park, &g);
 
-    if (err == ERR_NOT_LEADER && primary_is_follower(j->w->front))
+    if (err == ERR_NOT_LEADER && (primary_is_follower(j->w->front) || at_replica_address(j->s)))
         err = partition_enter_stale(p, j->db, &j->park, &g);
     if (err != 0)
         return err;
@@ -189,10 +196,13 @@ static int walk_partition(struct keys_job *j, uint64_t until_us, uint64_t visite
     return step == KV_WALK_END ? 0 : ERR_MORE;
 }
 
-/* After ERR_NOT_LEADER. A standby's leader gets that error too, while its replica cannot be read. */
-static bool is_listed_elsewhere(const struct resp_front *f, uint32_t index)
+/* After ERR_NOT_LEADER. A standby's leader and a replica address get that error too, while their copy cannot be read. */
+static bool is_listed_elsewhere(const struct session *s, uint32_t index)
 {
-    return cluster_has_slots(f) && !(partitions_are_standby(f->o.partitions) && cluster_covers(f, index));
+    const struct resp_front *f = s->w->front;
+
+    return cluster_has_slots(f) &&
+           !((partitions_are_standby(f->o.partitions) || at_replica_address(s)) && cluster_session_covers(s, index));
 }
 
 /* One slice. 0: all is gathered, or j->error set. ERR_MORE, ERR_PARKED: not yet. */
@@ -204,13 +214,15 @@ static int walk_slice(struct keys_job *j)
 
     while (err == 0 && j->index < j->partitions) {
         /* In a cluster each node answers for what it leads; clients ask them all. */
-        err = cluster_on(f) && !cluster_covers(f, j->index)
+        err = cluster_on(f) && !cluster_session_covers(j->s, j->index)
                   ? ERR_NOT_LEADER
                   : walk_partition(j, began + SLICE_US, visited_max);
-        if (err == ERR_NOT_LEADER && is_listed_elsewhere(f, j->index)) {
+        if (err == ERR_NOT_LEADER && is_listed_elsewhere(j->s, j->index)) {
             forget_partition(j);
             err = 0;
         }
+        if (at_replica_address(j->s) && (j->master == 0 || j->master != replica_own_master(j->s)) && err != ERR_PARKED)
+            err = ERR_NOT_LEADER;
         if (err == 0)
             next_partition(j);
     }
@@ -349,7 +361,7 @@ static struct keys_job *job_new(struct exec *x)
     if (pattern.len != 0)
         memcpy(j->pattern, pattern.data, pattern.len);
     j->r = (struct reply){.out = &j->out, .proto = x->r.proto};
-    j->walk = (struct keys_walk){.r = &j->r, .pattern = pattern_of(slice_of(j->pattern, pattern.len))};
+    j->walk = (struct keys_walk){.s = x->s, .r = &j->r, .pattern = pattern_of(slice_of(j->pattern, pattern.len))};
     j->slot_version = partitions_slot_version(x->w->front->o.partitions);
     j->partitions = partitions_key_count(x->w->front->o.partitions);
     if (hold_wanted(x->w->front))
@@ -371,7 +383,7 @@ static bool keys_of_partition(struct exec *x, struct kv_ctx *kv, uint32_t index,
 /* Nothing changes and nobody else enters meanwhile. */
 static void keys_in_exec(struct exec *x)
 {
-    struct keys_walk walk = {.r = &x->r, .pattern = pattern_of(x->argv[1])};
+    struct keys_walk walk = {.s = x->s, .r = &x->r, .pattern = pattern_of(x->argv[1])};
     size_t at = reply_deferred_begin(&x->r);
 
     if (exec_each_partition(x, 0, keys_of_partition, &walk))
@@ -390,6 +402,7 @@ void cmd_keys(struct exec *x)
     if (cluster_await_opening(x))
         return;
     j = job_new(x);
+    j->master = at_replica_address(x->s) ? replica_own_master(x->s) : 0;
     err = walk_slice(j);
     if (err == 0) {
         if (!j->silent) /* the executor could not take a reply in pieces back */
@@ -419,6 +432,26 @@ struct scan_walk {
 /* A cursor is inner * P + partition: 0 is the beginning, and an inner cursor of 0 begins a partition. It stays valid across a
  * split: P is the number of partitions at formation, or PARTITION_COUNT_MAX in the cursor of an added one, which has this flag. */
 #define CURSOR_ADDED (UINT64_C(1) << 52)
+
+/* Below that flag, the cursor of a replica address names its master, whose partitions the scan began with. */
+enum { CURSOR_MASTER_SHIFT = 44, CURSOR_MASTER_MAX = 255 };
+
+static uint64_t master_tag(uint32_t node)
+{
+    return (uint64_t)(1 + node % CURSOR_MASTER_MAX) << CURSOR_MASTER_SHIFT;
+}
+
+/* Removes the tag. False: an error was written. */
+static bool check_master_tag(struct exec *x, uint32_t master, uint64_t *cursor)
+{
+    uint64_t tag = *cursor & (uint64_t)CURSOR_MASTER_MAX << CURSOR_MASTER_SHIFT;
+
+    *cursor -= tag;
+    if (tag == 0 || tag == master_tag(master))
+        return true;
+    reply_error(&x->r, "ERR This cursor belongs to the keys of another master; start again with cursor 0");
+    return false;
+}
 
 static void decode_cursor(struct scan_walk *walk, uint32_t formed, uint64_t cursor)
 {
@@ -522,14 +555,20 @@ void scan_reply_head(struct reply *r, size_t at, uint64_t cursor, uint64_t count
 
 void cmd_scan(struct exec *x)
 {
-    struct scan_walk walk = {.keys = {.r = &x->r}, .partitions = partitions_key_count(x->w->front->o.partitions)};
+    struct scan_walk walk = {.keys = {.s = x->s, .r = &x->r}, .partitions = partitions_key_count(x->w->front->o.partitions)};
     uint32_t formed = MIN_OF(walk.partitions, partitions_formed_count(x->w->front->o.partitions));
     struct scan_options o;
     size_t at = x->r.out->len;
     uint64_t cursor;
+    uint32_t master = 0;
 
     if (!scan_cursor(x, x->argv[1], &cursor) || !scan_options(x, 2, &o))
         return;
+    if (cluster_has_slots(x->w->front)) {
+        master = at_replica_address(x->s) ? replica_own_master(x->s) : topology_node_id(x->w->front->o.topology);
+        if (!check_master_tag(x, master, &cursor))
+            return;
+    }
     walk.count = o.count;
     walk.keys.pattern = o.pattern;
     walk.keys.no_type = o.type.data != NULL;
@@ -545,5 +584,6 @@ void cmd_scan(struct exec *x)
             exec_keep_last_error(x, at);
         return;
     }
-    scan_reply_head(&x->r, at, !walk.stopped ? 0 : encode_cursor(&walk, formed), walk.keys.replied);
+    cursor = encode_cursor(&walk, formed) + (at_replica_address(x->s) ? master_tag(master) : 0);
+    scan_reply_head(&x->r, at, walk.stopped ? cursor : 0, walk.keys.replied);
 }

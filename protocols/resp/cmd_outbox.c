@@ -46,12 +46,14 @@ bool outbox_is_named(struct slice text)
 
 /* ---- drafts ---- */
 
-/* A Redis ACL grants a topic by a key pattern that matches its name, or by naming GOMSG PRODUCE. */
+/* A Redis ACL grants a topic by naming GOMSG PRODUCE or, unless the user is restricted in AMQP, by a key pattern
+ * that matches its name. */
 static bool acl_grants_topic(const struct session *s, struct slice topic)
 {
     const struct topology *v = topology_view(s->w->front->o.topology);
     struct access_request key = {.kind = RULE_KEY, .operations = MAY_WRITE, .name = topic, .host = s->host};
     const struct slice xadd[] = {SLICE_LIT("xadd"), topic};
+    bool by_pattern = !(acl_restrictions(s) & RESTRICTED_IN_AMQP);
     uint32_t at;
 
     if ((user_is_redis_only(topo_user_find(v, acl_principal(s))) ||
@@ -59,11 +61,11 @@ static bool acl_grants_topic(const struct session *s, struct slice topic)
         !topo_is_redis_stream(topo_topic_find(v, topic)))
         return false;
     if (s->acl == NULL)
-        return !(acl_restrictions(s) & RESTRICTED_IN_AMQP);
+        return by_pattern;
     if (topo_is_redis_stream(topo_topic_find(v, topic))) /* its key is in database 0 */
         return acl_rules_check_in(s->acl, s->host, 0, command_find(xadd[0]), xadd, ARRAY_LEN(xadd), &at) ==
                ACL_ALLOWED;
-    for (key.selector = 1; key.selector <= s->acl->count; key.selector++)
+    for (key.selector = 1; by_pattern && key.selector <= s->acl->count; key.selector++)
         if (access_decide(s->acl->rights, v, &key).allowed)
             return true;
     return user_acl_names_subcommand(v, acl_principal(s), SLICE_LIT("produce"));
@@ -163,10 +165,10 @@ bool outbox_draft_command(struct exec *x, struct outbox_draft *d)
     struct options o = {.vhost = SLICE_LIT("/"), .index = -1};
     bool ok = read_options(x, &o);
     int err = ok ? draft(x, &o, d) : 0;
+    const char *code = err == ERR_ACCESS ? "NOPERM" : err == ERR_AGAIN ? "TRYAGAIN" : "ERR";
 
     if (err != 0)
-        reply_errorf(&x->r, "%s %.*s", err == ERR_ACCESS ? "NOPERM" : "ERR", (int)d->why.len,
-                     (const char *)d->why.data);
+        reply_errorf(&x->r, "%s %.*s", code, (int)d->why.len, (const char *)d->why.data);
     buf_fini(&o.headers);
     buf_fini(&o.properties);
     return ok && err == 0;

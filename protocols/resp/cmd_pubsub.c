@@ -8,6 +8,7 @@
 #include "cluster/topology/events/events.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/admin/topology_events.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/primary/sentinel.h"
@@ -190,6 +191,7 @@ void cmd_spublish(struct exec *x)
 /* ---- PUBSUB ---- */
 
 struct channels_walk {
+    const struct session *s; /* borrowed */
     struct reply *r;
     struct slice pattern;
     size_t n;
@@ -201,13 +203,15 @@ static void list_channel(struct slice name, void *arg)
 
     if (walk->pattern.data != NULL && !slice_glob(walk->pattern, name, false))
         return;
+    if (slice_begins_with(name, SLICE_LIT("__keyspace@")) && !acl_shows_message(walk->s, name, SLICE_NONE))
+        return;
     reply_bulk(walk->r, name);
     walk->n++;
 }
 
 static void list_channels(struct exec *x, enum pubsub_kind kind)
 {
-    struct channels_walk walk = {&x->r, x->argc > 2 ? x->argv[2] : SLICE_NONE, 0};
+    struct channels_walk walk = {x->s, &x->r, x->argc > 2 ? x->argv[2] : SLICE_NONE, 0};
     size_t at;
 
     if (x->argc > 3) {

@@ -21,7 +21,8 @@ static bool reply_string(struct exec *x, struct kv_ctx *kv, struct slice key)
     int err = kv_string_get(kv, key, &value);
 
     if (GM_LIKELY(err == 0)) {
-        if (GM_UNLIKELY(value.len >= OFFLOAD_BYTES) && x->cmd->id == COMMAND_GET && offload_accepts(x)) {
+        if (GM_UNLIKELY(value.len >= OFFLOAD_BYTES) && x->cmd->id == COMMAND_GET && !exec_may_share_reply(x) &&
+            offload_accepts(x)) {
             offload_start(x);
             return true;
         }
@@ -316,6 +317,8 @@ void cmd_append(struct exec *x)
 
     if (err == 0 && len != 0 && len + x->argv[2].len > exec_string_max(x))
         err = ERR_TOO_LARGE;
+    if (err == 0 && offload_if_shared(x, len))
+        return;
     if (err == 0)
         err = kv_string_append(kv, x->argv[1], x->argv[2], &len);
     if (err != 0) {
@@ -342,7 +345,7 @@ void cmd_setrange(struct exec *x)
     err = kv_string_len(kv, x->argv[1], &len);
     if (err == 0 && x->argv[3].len != 0 && (uint64_t)offset + x->argv[3].len > exec_string_max(x))
         err = ERR_TOO_LARGE;
-    if (err == 0 && x->argv[3].len != 0 && !exec_claim_length(x, len, (uint64_t)offset))
+    if (err == 0 && x->argv[3].len != 0 && (offload_if_shared(x, len) || !exec_claim_length(x, len, (uint64_t)offset)))
         return;
     if (err == 0 && x->argv[3].len != 0)
         err = kv_string_set_range(kv, x->argv[1], (uint64_t)offset, x->argv[3], &len);

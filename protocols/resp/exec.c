@@ -29,6 +29,7 @@
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/replica_address.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
 
@@ -175,8 +176,8 @@ static void not_entered(struct exec *x, int err)
 /* A client that said READONLY reads from a replica, too (rule 2: what it sees there is committed). */
 static bool may_be_stale(const struct exec *x)
 {
-    if (primary_mode(x->w->front) || partitions_are_standby(x->w->front->o.partitions))
-        return primary_replica_serves(x);
+    if (primary_mode(x->w->front) || partitions_are_standby(x->w->front->o.partitions) || at_replica_address(x->s))
+        return cluster_replica_serves(x);
     return x->s->readonly && x->cmd != NULL && (x->cmd->flags & CMD_READONLY);
 }
 
@@ -244,7 +245,7 @@ bool exec_enter_indexes(struct exec *x, uint32_t n)
         err = enter_one(x, w->indexes[0], &w->guards[0]);
     else
         err = partition_enter_set(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
-    if (GM_UNLIKELY(err == ERR_NOT_LEADER) && n != 1 && partitions_are_standby(ps) && may_be_stale(x))
+    if (GM_UNLIKELY(err == ERR_NOT_LEADER) && n != 1 && (partitions_are_standby(ps) || at_replica_address(x->s)) && may_be_stale(x))
         err = partition_enter_set_stale(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
     if (err == 0 && n != 1)
         err = check_routing(x->s, w->guards, n);
@@ -286,7 +287,7 @@ bool exec_enter_all(struct exec *x)
     uint32_t n = 0;
 
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++)
-        if (!cluster_on(f) || cluster_covers(f, i))
+        if (!cluster_on(f) || cluster_session_covers(x->s, i))
             n = exec_index_add(x, n, i);
     return n == 0 || exec_enter_indexes(x, n);
 }
@@ -376,17 +377,17 @@ bool exec_each_partition(struct exec *x, uint32_t from,
         int err;
 
         /* In a cluster each node answers for what it leads; clients ask them all. */
-        if (cluster && !cluster_covers(x->w->front, i))
+        if (cluster && !cluster_session_covers(x->s, i))
             continue;
-        if (cluster && x->cmd->id == COMMAND_INFO && !cluster_leads(x->w->front, i) && !primary_replica_serves(x))
+        if (cluster && x->cmd->id == COMMAND_INFO && !cluster_leads(x->w->front, i) && !cluster_replica_serves(x))
             continue; /* monitors wait for no handover */
         if (lacks_replicas(x, i))
             err = ERR_NO_REPLICAS;
         else
             err = enter_one(x, i, &g);
-        if (cluster && err == ERR_NOT_LEADER && !cluster_covers(x->w->front, i))
+        if (cluster && err == ERR_NOT_LEADER && !cluster_session_covers(x->s, i))
             continue;
-        if (err == ERR_AGAIN && x->cmd->id == COMMAND_INFO && primary_replica_serves(x))
+        if (err == ERR_AGAIN && x->cmd->id == COMMAND_INFO && cluster_replica_serves(x))
             continue; /* monitors do not wait for a log replay */
         if (err != 0) {
             not_entered(x, err);
@@ -422,12 +423,16 @@ void exec_keep_last_error(struct exec *x, size_t at)
 
 /* A failed append replaces the replies in the buffer, so the reference is added only afterwards. A push
  * message for the same client would overtake it. */
-void exec_reply_value(struct exec *x, struct slice value)
+bool exec_may_share_reply(const struct exec *x)
 {
     struct session *s = x->s;
 
-    if (value.len < KV_SHARED_STRING_MIN || value.len >= OFFLOAD_BYTES || !x->joined || s->track != NULL ||
-        session_is_subscribed(s) || monitor_active(s)) {
+    return x->joined && s->track == NULL && !session_is_subscribed(s) && !monitor_active(s);
+}
+
+void exec_reply_value(struct exec *x, struct slice value)
+{
+    if (value.len < KV_SHARED_STRING_MIN || !exec_may_share_reply(x)) {
         reply_bulk(&x->r, value);
     } else if (!reply_starves(&x->r, value.len)) {
         CHECK(x->shared_ref == NULL);
@@ -766,7 +771,7 @@ suppress:
 static inline bool is_plain(struct session *s, const struct request *q, const struct command *cmd)
 {
     return q->argc >= 2 && q->size < LARGE_COMMAND && command_arity_ok(cmd, q->argc) && !s->in_multi && !s->reply_off &&
-           !s->reply_skip &&
+           !s->reply_skip && !s->replica_port &&
            (GM_LIKELY(!s->restricted) || (s->acl != NULL && s->authenticated && acl_rules_allow_fast(s->acl, cmd, q->argv, q->argc)));
 }
 

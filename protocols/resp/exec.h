@@ -41,11 +41,12 @@ struct exec {
     struct slice shared; /* the reply that is added after the partition is left (exec_reply_value) */
     void *shared_ref;    /* counted: keeps `shared` valid; NULL: there is no such reply */
     struct pop_ticket pop; /* for the handler of a CMD_POP */
-    struct config_waiter *config_waiter; /* of a CONFIG SET that may block (admin/config_commit.h) */
+    struct config_change *config_change; /* borrowed: collects the options that parameters set; may be NULL */
 };
 
 /* Writes a whole result of kv_string_get as the command's whole reply, without a copy if possible. */
 void exec_reply_value(struct exec *x, struct slice value);
+bool exec_may_share_reply(const struct exec *x); /* exec_reply_value would not copy a long value */
 
 /* The keyspace of a key whose partition was entered, with the session's database: of any key that the command's row names. */
 struct kv_ctx *exec_kv(struct exec *x, struct slice key);
@@ -148,5 +149,9 @@ static inline bool exec_arg_is(const struct exec *x, uint32_t i, const char *wor
 {
     return slice_ieq(x->argv[i], word);
 }
+
+#define REPLY_VIEW_OUTDATED "CLUSTERDOWN " VIEW_OUTDATED
+/* For replies that list objects of the topology or say that one is missing. False: it has written that error. */
+bool exec_view_is_current(struct exec *x);
 
 #endif

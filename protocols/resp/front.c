@@ -139,7 +139,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     if (f->o.heeded == NULL)
         f->o.heeded = &f->own_heeded;
     mutex_init(&f->rare);
-    mutex_init(&f->maxmemory.mutex);
+    mutex_init(&f->maxmemory_lock);
     databases_load(f);
     f->feed = feed_new(f);
     f->ping_follower_s = 10;
@@ -173,7 +173,8 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     if (options->config != NULL)
         f->ops.output_hard_max = (size_t)options->config->resp_output_max_bytes;
     buffer_limits_init(f);
-    f->sentinel_ops = f->ops;
+    mutex_init(&f->ignored_redirects.mutex);
+    f->sentinel_ops = f->replica_ops = f->ops;
     f->sentinel_ops.foresee = NULL;
     io_timer_init(&f->memory_timer, memory_tick);
     io_periodic_start(f->workers[0].worker, &f->memory_timer, MEMORY_CHECK_MS);
@@ -184,7 +185,6 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
 void resp_front_settings_changed(struct resp_front *f)
 {
     databases_sync(f);
-    shared_parameters_adopt(f);
     replica_event_classes_adopt(f);
 }
 
@@ -222,7 +222,8 @@ void resp_front_free(struct resp_front *f)
     saves_free(f->saves);
     latency_free(f->latency);
     mutex_fini(&f->rare);
-    mutex_fini(&f->maxmemory.mutex);
+    mutex_fini(&f->ignored_redirects.mutex);
+    mutex_fini(&f->maxmemory_lock);
     slowlog_free(f->slowlog);
     acl_log_free(f->acl_log);
     scripts_free(f->scripts);

@@ -604,7 +604,7 @@ static void section_replication(struct exec *x, const struct keyspace *ks, struc
 
     (void)ks;
     role_describe(x->s, b);
-    field(b, "connected_slaves", (cluster_on(f) ? cluster_followers(f) : 0) + feed_count(f));
+    field(b, "connected_slaves", (cluster_on(f) && !role_is_replica(x->s) ? cluster_followers(f) : 0) + feed_count(f));
     for (uint32_t i = 0; i < followers.count; i++)
         buf_printf(b, "slave%u:ip=%s,port=%u,state=online,offset=%lld,lag=%llu\r\n", i, followers.list[i].host, followers.list[i].port,
                    (long long)followers.list[i].offset, (unsigned long long)followers.list[i].lag_ms / 1000);
@@ -612,7 +612,7 @@ static void section_replication(struct exec *x, const struct keyspace *ks, struc
     mem_free(followers.list);
     field_text(b, "master_failover_state", "no-failover");
     field_text(b, "master_replid", f->run_id);
-    field_signed(b, "master_repl_offset", role_offset(f));
+    field_signed(b, "master_repl_offset", role_offset(x->s));
     /* A Redis that follows always begins with a whole copy: there is no backlog, and no earlier history. */
     buf_put_str(b, "master_replid2:0000000000000000000000000000000000000000\r\nsecond_repl_offset:-1\r\n");
     buf_put_str(b, "repl_backlog_active:0\r\nrepl_backlog_first_byte_offset:0\r\nrepl_backlog_histlen:0\r\n");

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/memory_budget.h"
 #include "base/thread.h"
+#include "kv/shared_string.h"
 #include "partition/slot_split.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/scripting/busy_script.h"
@@ -394,6 +395,17 @@ void offload_start(struct exec *x)
     }
     start(x, a, x->argc,
           placement_slot(x->argv[keys.first])); /* a command batched with others has not computed its slot */
+}
+
+bool offload_if_shared(struct exec *x, uint64_t len)
+{
+    struct slice value;
+
+    if (GM_LIKELY(len < OFFLOAD_BYTES) || !offload_accepts(x) ||
+        kv_string_get(exec_kv(x, x->argv[1]), x->argv[1], &value) != 0 || !kv_string_is_shared(value))
+        return false;
+    offload_start(x);
+    return true;
 }
 
 void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n)

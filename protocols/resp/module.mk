@@ -8,7 +8,9 @@ libresp_a_SOURCES = \
 	%D%/acl/acl_rules.h \
 	%D%/admin.h \
 	%D%/arguments.c \
+	%D%/ignored_redirects.c %D%/ignored_redirects.h \
 	%D%/redisson.c %D%/redisson.h \
+	%D%/replica_address.c %D%/replica_address.h \
 	%D%/moved_slots.c %D%/moved_slots.h %D%/mode_change.c \
 	%D%/mode_change.h \
 	%D%/large_command_offload.c \

@@ -14,6 +14,7 @@
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/missing_commands.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/replica_address.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/transaction.h"
@@ -224,6 +225,8 @@ bool exec_refuse(struct exec *x)
         return true;
     if (cluster_on(f) && GM_UNLIKELY(partitions_are_standby(f->o.partitions)) && refuse_on_standby(x))
         return true;
+    if (at_replica_address(s) && replica_refuse(x))
+        return true;
     if (cluster_on(f) && primary_mode(f) && (primary_reject_write(x) || primary_reject_read(x)))
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))
@@ -237,4 +240,12 @@ bool exec_refuse(struct exec *x)
     if (GM_UNLIKELY(s->in_multi) && topic_key_refuse_queued(x))
         return true;
     return ((c->flags & CMD_DENYOOM) || GM_UNLIKELY(s->in_multi)) && refuse_growth(x);
+}
+
+bool exec_view_is_current(struct exec *x)
+{
+    if (partitions_view_is_current(x->w->front->o.partitions))
+        return true;
+    reply_error(&x->r, REPLY_VIEW_OUTDATED);
+    return false;
 }

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/strmap.h"
 
 enum { STRIPES = 64 };
@@ -200,7 +201,7 @@ static void write_message(struct session *s, const struct topic *t, const struct
 {
     struct reply r;
 
-    if (!session_may_push(s))
+    if ((s->acl != NULL && !acl_shows_message(s, m->channel, m->payload)) || !session_may_push(s))
         return;
     r = session_reply(s);
     reply_push(&r, t->kind == PUBSUB_PATTERN ? 4 : 3);

@@ -22,7 +22,7 @@ static bool may_apply_to(const struct session *s)
 }
 
 /* Redisson sends no library name and begins every connection with PING. */
-static bool applies_to(const struct session *s)
+bool redisson_is_client(const struct session *s)
 {
     return s->pinged && may_apply_to(s);
 }
@@ -41,7 +41,7 @@ static uint32_t next_leader(const struct topology *v, const struct topo_partitio
 uint32_t redisson_listed_leader(const struct session *s, const struct topology *v,
                                 const struct topo_partition *p)
 {
-    return applies_to(s) ? next_leader(v, p) : p->leader;
+    return redisson_is_client(s) ? next_leader(v, p) : p->leader;
 }
 
 /* Grows when the node may have gained slots. It depends only on the topology, so all nodes agree.
@@ -71,7 +71,7 @@ void redisson_append_alias(const struct session *s, const struct topology *v, ui
     uint32_t generation;
 
     /* An alias would not match the address in a certificate. */
-    if (!applies_to(s) || conn_is_tls(s->c) || inet_pton(AF_INET, host, octets) != 1)
+    if (!redisson_is_client(s) || conn_is_tls(s->c) || inet_pton(AF_INET, host, octets) != 1)
         return;
     generation = generation_of(v, node);
     for (size_t i = 0; i < ARRAY_LEN(octets); i++) {

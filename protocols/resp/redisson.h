@@ -16,6 +16,9 @@
 
 #include "protocols/resp/cluster.h"
 
+/* Whether the workarounds apply to this client. It is then shown no replicas, whose masters would not match. */
+bool redisson_is_client(const struct session *s);
+
 /* Appends ",ALIAS" if this client needs an alias and `host`, the node's address, can have one. */
 void redisson_append_alias(const struct session *s, const struct topology *v, uint32_t node, const char *host,
                            struct buf *b);

@@ -30,6 +30,7 @@
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/replica_address.h"
 #include "protocols/resp/primary/sentinel.h"
 
 static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len);
@@ -63,6 +64,7 @@ void session_unblock(struct session *s)
     if (GM_UNLIKELY(s->track != NULL))
         tracking_unblocked(s);
     conn_resume_input(s->c);
+    session_end_killed(s);
 }
 
 void session_end_killed(struct session *s)
@@ -77,8 +79,11 @@ static int session_open(struct conn *c)
 {
     struct resp_front *f = conn_listener_arg(c);
     struct resp_worker *w = &f->workers[worker_index(c->worker)];
-    struct session *s = mem_zalloc(sizeof(*s));
+    struct session *s;
 
+    if (c->ops == &f->replica_ops && !replica_address_is_enabled(f))
+        return ERR_CLOSED;
+    s = mem_zalloc(sizeof(*s));
     if (login_begin(&s->login, f->o.logins, c, acl_lapsed) < 0) {
         mem_free(s);
         return ERR_LIMIT;
@@ -88,6 +93,7 @@ static int session_open(struct conn *c)
     s->proto = 2;
     s->ctl = c->ops == &f->ctl_ops;
     s->sentinel_port = s->outlives_primary = c->ops == &f->sentinel_ops;
+    s->replica_port = c->ops == &f->replica_ops;
     s->role_version_at_open = primary_check_deposed(f);
     s->db = w->first_db;
     acl_begin(s);

@@ -26,6 +26,7 @@
 #include "protocols/resp/command.h"
 #include "protocols/resp/info.h"
 #include "protocols/resp/admin/maxmemory.h"
+#include "protocols/resp/ignored_redirects.h"
 #include "protocols/resp/reply.h"
 #include "protocols/resp/request.h"
 #include "protocols/resp/resp.h"
@@ -117,6 +118,7 @@ struct session {
     bool ctl, authenticated, in_multi, multi_failed, no_evict, no_touch;
     bool outlives_primary; /* it administers or watches the cluster: a deposed primary keeps it connected */
     bool sentinel_port;    /* it connected to a Sentinel listener (primary/sentinel.h) */
+    bool replica_port;     /* it connected to a replica listener (replica_address.h) */
     bool reply_off, reply_skip;
     bool follows_redirects; /* CLIENT CAPA redirect */
     bool pinged;            /* it has sent PING (redisson.c) */
@@ -124,8 +126,10 @@ struct session {
     bool waiting;         /* blocked, input paused */
     bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
     bool runs_admin_call; /* it waits for the admin threads */
+    struct redirect_streak redirects;
     bool kill_me;         /* close after the reply of the running command (session_end_killed) */
     bool full;            /* input paused until output drains */
+    bool disabled_itself; /* it has disabled its own user with ACL SETUSER */
     bool readonly;        /* READONLY: replicas may answer reads */
     bool maintenance, relaxed; /* CLIENT MAINT_NOTIFICATIONS; it was told SMIGRATING, and no end yet */
     uint16_t listening_port; /* what a follower said by REPLCONF */
@@ -153,6 +157,8 @@ struct resp_worker {
     struct acl *acl;              /* owned */
     struct log_hold *hold;        /* of the input call that runs now */
     struct log_hold *spare_hold;  /* owned */
+    uint64_t replica_master_index; /* the view for which replica_own_master has cached ... */
+    uint32_t replica_master;       /* ... this result */
     struct list leased_holds;     /* in a cluster: those that wait */
     struct io_timer lease_timer;  /* runs while there are some */
     struct session *current;      /* whose input call runs now; NULL: none */
@@ -183,7 +189,9 @@ struct resp_worker {
 
 struct resp_front {
     struct resp_options o;
-    struct conn_ops ops, ctl_ops, sentinel_ops;
+    struct conn_ops ops, ctl_ops, sentinel_ops, replica_ops;
+    uint16_t replica_port_offset; /* atomic; 0 while the replica address is disabled */
+    struct ignored_redirects ignored_redirects;
     unsigned workers_count;
     struct resp_worker *workers; /* owned array */
     struct pubsub *pubsub;       /* owned */
@@ -238,7 +246,7 @@ struct resp_front {
     bool over_memory;                  /* atomic; maxmemory_enforce */
     bool evicts;                       /* the same: a limit and a policy are set */
     struct maxmemory_context memory_context; /* atomics */
-    struct maxmemory_state maxmemory;
+    struct mutex maxmemory_lock;       /* held by maxmemory_enforce */
     uint32_t alias_generation;         /* atomic; redisson.c; 0: not yet known */
     uint64_t stagger_until_us;         /* atomic; redisson.c */
     bool debug_in_scripts;             /* atomic; DEBUG SET-DISABLE-DENY-SCRIPTS */

@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "config/config.h"
+#include "partition/key_count.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/replication/replica_feed.h"
@@ -74,11 +75,26 @@ bool databases_disabled(const struct resp_front *f)
     return cluster_has_slots(f) && databases_count(f) == 1;
 }
 
-uint32_t databases_count(const struct resp_front *f)
+uint32_t databases_limit(const struct resp_front *f)
 {
+    uint32_t sharded = f->o.config == NULL ? 1 : (uint32_t)CONFIG_GET(f->o.config, resp_cluster_databases);
+
     if (!cluster_has_slots(f))
         return databases_configured(f);
-    return f->o.config == NULL ? 1 : (uint32_t)CONFIG_GET(f->o.config, resp_cluster_databases);
+    return sharded < KV_DATABASES_BASE ? sharded : MAX_OF(sharded, databases_configured(f));
+}
+
+uint32_t databases_count(const struct resp_front *f)
+{
+    uint64_t used[KV_DATABASES / 64] = {0};
+    uint32_t count = databases_limit(f);
+
+    for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++)
+        partition_mark_used_dbs(partitions_get(f->o.partitions, i), used);
+    for (uint32_t word = 0; word < ARRAY_LEN(used); word++)
+        for (uint64_t bits = used[word]; bits != 0; bits &= bits - 1)
+            count = MAX_OF(count, database_index(f, word * 64 + (uint32_t)__builtin_ctzll(bits)) + 1);
+    return count;
 }
 
 uint32_t database_index(const struct resp_front *f, uint32_t db)

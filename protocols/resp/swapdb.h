@@ -18,8 +18,10 @@ static inline uint32_t database_of(const struct resp_front *f, uint32_t index)
 {
     return __atomic_load_n(&f->databases[index], __ATOMIC_RELAXED);
 }
-/* The number of selectable databases. In cluster mode it is resp.cluster_databases (like Valkey's
- * cluster-databases), by default one; otherwise databases_configured. */
+/* In cluster mode resp.cluster_databases (like Valkey's cluster-databases), by default one; otherwise
+ * databases_configured. The latter also applies if it is higher and the former is at its maximum. */
+uint32_t databases_limit(const struct resp_front *f);
+/* The number of selectable databases: that limit, or more if this node has keys beyond it. */
 uint32_t databases_count(const struct resp_front *f);
 /* resp.databases, or its default. */
 uint32_t databases_configured(const struct resp_front *f);

@@ -46,18 +46,20 @@ static void finish(struct change *c, int err)
     struct session *s = c->is_detached ? NULL : session_find(c->w, c->conn_id);
 
     if (s != NULL) {
-        struct reply r = session_answer(s);
+        struct exec x = {.s = s, .w = c->w, .r = session_answer(s), .outcome = EXEC_DONE};
 
         if (err == ERR_TIMEOUT || err == ERR_NO_LEADER)
             transaction_give_up(s);
         if (err == ERR_MISMATCH)
-            reply_error(&r, "ERR conflict with a concurrent change: try again");
+            reply_error(&x.r, "ERR conflict with a concurrent change: try again");
         else if (err != 0)
-            reply_errorf(&r, "ERR %s", topology_answer_text(err));
+            reply_errorf(&x.r, "ERR %s", topology_answer_text(err));
+        else if (c->answer.len == 0 && c->source != NULL && c->source->reply != NULL)
+            c->source->reply(c->source, &x);
         else
-            buf_put_slice(r.out, buf_slice(&c->answer));
-        session_unblock(s);
-        session_end_killed(s); /* its user is deleted */
+            buf_put_slice(x.r.out, buf_slice(&c->answer));
+        if (x.outcome != EXEC_BLOCKED)
+            session_unblock(s);
     }
     change_free(c);
 }

@@ -20,6 +20,8 @@ struct change_source {
      * without `applied` if the command failed with ERR_MISMATCH. */
     enum change_step (*next)(struct change_source *s, struct buf *out, struct buf *why);
     void (*applied)(struct change_source *s);
+    /* Replaces the reply of a success, and may start another change. `x` has no command. May be NULL. */
+    void (*reply)(struct change_source *s, struct exec *x);
     void (*free)(struct change_source *s);
 };
 

@@ -4,9 +4,11 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "partition/memory_accounting.h"
 #include "partition/pause.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/command_memory.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/cdc_write_precheck.h"
@@ -15,7 +17,6 @@
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/scripting/script.h"
@@ -52,7 +53,7 @@ struct transaction {
     struct list watched;
     uint32_t watch_count; /* atomic: a large EXEC runs on another thread */
     uint32_t last_select; /* position of the last queued SELECT, from 1; 0: none */
-    bool configures;      /* a CONFIG SET is queued */
+    enum transaction_config config;
     bool writes_more;     /* a script is queued, or a command other than a pop that may write */
     uint32_t home; /* with CMD_OUTBOX (cmd_outbox.h) */
     int64_t now_ms;  /* the time of its keys, when it runs in pieces or beside the worker; 0: not yet */
@@ -197,7 +198,8 @@ static void queue_clear(struct session *s)
     tx->bytes = 0;
     tx->flags = 0;
     tx->last_select = 0;
-    tx->configures = tx->writes_more = false;
+    tx->config = TX_CONFIG_UNDECIDED;
+    tx->writes_more = false;
     tx->now_ms = tx->time_us = 0;
     if (tx->cap > 64) {
         mem_free(tx->queue);
@@ -230,9 +232,9 @@ static void end_pieces(struct session *s)
     if (!transaction_in_pieces(s))
         return;
     s->exec_reply = NULL;
-    if (s->tx->configures)
-        maxmemory_end_change(f);
     partitions_set_paused(f->o.partitions, PAUSED_LONG_TRANSACTION, false);
+    if (partitions_exceed_memory(f->o.partitions)) /* no eviction starts during the pause */
+        maxmemory_enforce(f);
     conn_let_go(s->c);
     buf_fini(&s->tx->reply);
     s->tx->reply = (struct buf){0};
@@ -249,6 +251,24 @@ void transaction_give_up(struct session *s)
 bool transaction_gave_up(const struct session *s)
 {
     return s->tx != NULL && s->tx->gave_up;
+}
+
+enum transaction_config *transaction_config(struct session *s)
+{
+    return transaction_in_pieces(s) ? &s->tx->config : NULL;
+}
+
+bool transaction_peek(struct exec *ret, uint32_t ahead)
+{
+    const struct transaction *tx = ret->s->tx;
+    const struct queued *q = &tx->queue[tx->at];
+
+    if (ahead >= tx->count - tx->at)
+        return false;
+    ret->cmd = q[ahead].cmd;
+    ret->argv = q[ahead].argv;
+    ret->argc = q[ahead].argc;
+    return true;
 }
 
 void transaction_drop(struct session *s)
@@ -402,7 +422,6 @@ void transaction_queue(struct exec *x)
     tx->bytes += bytes;
     if (x->cmd->id == COMMAND_SELECT)
         tx->last_select = tx->count;
-    tx->configures |= x->cmd->id == COMMAND_CONFIG_SET;
     tx->writes_more |= !(x->cmd->flags & CMD_POP) && (x->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE | CMD_OUTBOX | CMD_ENTERS));
     tx->flags |= script_command_flags(x->w, x->cmd, x->argv) | (x->cmd->flags & CMD_WALKS);
     *q = (struct queued){.cmd = x->cmd, .argc = x->argc};
@@ -523,7 +542,7 @@ uint32_t transaction_collect_indexes(struct exec *x, struct transaction *tx)
         /* In a cluster keys say where the others are, too. */
         if ((q->cmd->flags & CMD_SPAN) && !(cluster_on(x->w->front) && command_keys(q->cmd, q->argv, q->argc, &keys))) {
             for (uint32_t k = 0; k < all; k++)
-                if (!cluster_on(x->w->front) || cluster_covers(x->w->front, k))
+                if (!cluster_on(x->w->front) || cluster_session_covers(x->s, k))
                     n = exec_index_add(x, n, k);
             if (!cluster_on(x->w->front))
                 return n;
@@ -725,8 +744,6 @@ static bool begin_pieces(struct exec *x, struct transaction *tx)
     tx->gave_up = false;
     partitions_set_paused(x->w->front->o.partitions, PAUSED_LONG_TRANSACTION, true);
     x->s->exec_reply = &tx->reply;
-    if (tx->configures) /* until end_pieces */
-        maxmemory_begin_change(x->w->front);
     conn_keep(x->s->c); /* who breaks off finds all of it done */
     x->s->in_multi = false;
     g = gather_new();
@@ -1064,15 +1081,11 @@ void cmd_exec(struct exec *x)
 
         reply_array(&x->r, tx->count);
         s->in_multi = false;
-        if (GM_UNLIKELY(tx->configures)) /* as in Redis, nothing is evicted between two CONFIG SETs */
-            maxmemory_begin_change(x->w->front);
         for (uint32_t i = 0; i < tx->count; i++) {
             visit.draft = tx->queue[i].draft;
             run_queued(&inner, &tx->queue[i], &ticks);
             CHECK(inner.outcome == EXEC_DONE);
         }
-        if (GM_UNLIKELY(tx->configures))
-            maxmemory_end_change(x->w->front);
         let_time_go_on(x);
     }
     err = exec_leave(x);

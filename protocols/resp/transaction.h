@@ -31,6 +31,11 @@ int64_t *transaction_time_us(struct session *s);
 /* The cluster did not answer one of its commands in time: the others do not wait for it again. */
 void transaction_give_up(struct session *s);
 bool transaction_gave_up(const struct session *s);
+/* If one CONFIG SET of an EXEC needs the cluster, the first commits them all (admin/config_commit.h). */
+enum transaction_config { TX_CONFIG_UNDECIDED, TX_CONFIG_ONE_BY_ONE, TX_CONFIG_COMMITTED, TX_CONFIG_FAILED };
+enum transaction_config *transaction_config(struct session *s); /* NULL outside an EXEC in pieces */
+/* Within such an EXEC: puts the command that follows the running one by `ahead` into *ret. False: there is none. */
+bool transaction_peek(struct exec *ret, uint32_t ahead);
 /* How many there are; -1: no transaction. */
 int transaction_count(const struct session *s);
 uint64_t transaction_bytes(const struct session *s); /* of the queued commands */

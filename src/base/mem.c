@@ -34,6 +34,8 @@ size_t __sanitizer_get_current_allocated_bytes(void); /* mallinfo2 tells nothing
 #ifdef HAVE_JEMALLOC
 /* One arena to begin with; freed pages go back to the system after a second, by a thread of jemalloc's own. */
 const char *malloc_conf = "narenas:1,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,"
+                          /* By default, a block of 8 MiB or more is returned at once, so each large request needs new pages. */
+                          "oversize_threshold:0,"
                           /* The sizes of entries, buckets, leaves and chunks, in longer runs than its own: jemalloc keeps 128 bytes a run. */
                           "slab_sizes:32-32:4|48-48:6|64-64:8|128-128:8|1024-1024:8|4096-4096:4|10240-10240:20";
 

@@ -1,4 +1,4 @@
-/* Loading, checking, printing and changing. See config.h. */
+/* Loading, checking and printing. See config.h. */
 #include "config/config.h"
 
 #include <stdarg.h>
@@ -16,10 +16,7 @@
 #include "config/kafka_listeners.h"
 #include "config/listener_policies.h"
 
-/* Held over a change and what follows from it, so that two changes are taken over in their order; taken before any other lock. */
-static struct mutex apply_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
-/* Guards values and sources; taken last, nothing is called under it. */
-static struct mutex change_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
+struct mutex config_values_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
 
 void config_error(struct buf *errors, unsigned *count, const char *where, const char *fmt, ...)
 {
@@ -226,7 +223,7 @@ struct check {
     unsigned count;
 };
 
-/* Clients of other machines log in. Nodes have only the secret: whoever knows it is trusted on the bus. */
+/* A process that knows the secret is trusted as a node. Without one, any account on the machine could be. */
 static void check_bus(struct check *c)
 {
     const struct config_list *list = &c->cfg->cluster_listen;
@@ -244,6 +241,10 @@ static void check_bus(struct check *c)
                          "cluster.listen %s can be reached from other machines, and any of them could act as a node: "
                          "give all nodes the same cluster.secret, long and random",
                          list->items[i]);
+        else if (c->cfg->cluster_seeds.count != 0)
+            config_error(c->errors, &c->count, where,
+                         "a cluster needs cluster.secret, also on loopback, where any account of this machine could act as a "
+                         "node: give all nodes the same one; openssl rand -hex 32 prints such a secret");
     }
 }
 
@@ -384,15 +385,11 @@ static void check_tls(struct check *c)
     check_needs(c, "tls.crl", "tls.ca");
 }
 
-/* What no single option can know: listeners and trust, limits against each other. */
-static int config_check(const struct config *cfg, struct buf *errors)
+int config_check_limits(const struct config *cfg, struct buf *errors)
 {
     struct check c = {.cfg = cfg, .errors = errors};
     char where[4200];
 
-    check_bus(&c);
-    check_twice(&c);
-    check_tls(&c);
     check_order(&c, "cluster.health_check_interval", cfg->cluster_health_check_interval_ms, "cluster.lease",
                 cfg->cluster_lease_ms);
     check_order(&c, "cluster.lease", cfg->cluster_lease_ms, "cluster.failure_timeout",
@@ -409,6 +406,18 @@ static int config_check(const struct config *cfg, struct buf *errors)
     }
     check_snapshot_size(&c, "kv.snapshot_log_bytes", cfg->kv_snapshot_log_bytes);
     check_snapshot_size(&c, "kv.snapshot_keep_bytes", cfg->kv_snapshot_keep_bytes);
+    return c.count == 0 ? 0 : ERR_INVALID;
+}
+
+/* The checks that involve several options. */
+static int config_check(const struct config *cfg, struct buf *errors)
+{
+    struct check c = {.cfg = cfg, .errors = errors};
+
+    check_bus(&c);
+    check_twice(&c);
+    check_tls(&c);
+    c.count += config_check_limits(cfg, errors) < 0;
     check_encryption_key(&c, "security.encryption_key", cfg->security_encryption_key);
     check_encryption_key(&c, "security.former_encryption_key", cfg->security_former_encryption_key);
     check_seeds(&c);
@@ -430,7 +439,7 @@ static void note_readable_secrets(const struct config *cfg, struct buf *out)
     }
 }
 
-static void note_values(const struct config *cfg, struct buf *out)
+void config_note_values(const struct config *cfg, struct buf *out)
 {
     char where[4200];
 
@@ -450,7 +459,7 @@ void config_notes(const struct config *cfg, struct buf *out)
     char where[4200];
 
     note_readable_secrets(cfg, out);
-    note_values(cfg, out);
+    config_note_values(cfg, out);
     environment_notes(out);
     for (unsigned i = 0; i < option_count; i++) {
         if (!options[i].cluster_only || cfg->sources[i].kind == SOURCE_DEFAULT || cfg->sources[i].kind == SOURCE_DERIVED || cfg->sources[i].kind == SOURCE_UPGRADE ||
@@ -578,13 +587,13 @@ int config_get_source(const struct config *cfg, const char *name, struct buf *ou
 
     if (index < 0)
         return ERR_NOT_FOUND;
-    mutex_lock(&change_lock);
+    mutex_lock(&config_values_lock);
     s = &cfg->sources[index];
     if (s->shared)
         buf_put_str(out, "cluster");
     else
         print_source(s, out);
-    mutex_unlock(&change_lock);
+    mutex_unlock(&config_values_lock);
     return 0;
 }
 
@@ -594,9 +603,9 @@ bool config_is_set(const struct config *cfg, const char *name)
     bool set;
 
     CHECK(index >= 0);
-    mutex_lock(&change_lock);
+    mutex_lock(&config_values_lock);
     set = cfg->sources[index].shared ? !config_is_default(cfg, (unsigned)index) : cfg->sources[index].kind != SOURCE_DEFAULT;
-    mutex_unlock(&change_lock);
+    mutex_unlock(&config_values_lock);
     return set;
 }
 
@@ -604,204 +613,18 @@ bool config_is_shared(const struct config *cfg, const char *name)
 {
     int index = option_find(name);
 
-    return index >= 0 && options[index].shared && cfg->share != NULL;
+    return index >= 0 && options[index].shared && cfg->cluster != NULL;
 }
 
 bool config_changed_running(const struct config *cfg, unsigned index, union value *ret)
 {
     bool changed;
 
-    mutex_lock(&change_lock);
+    mutex_lock(&config_values_lock);
     changed = cfg->sources[index].kind == SOURCE_RUNTIME && !cfg->sources[index].shared;
     *ret = value_load(&options[index], cfg);
-    mutex_unlock(&change_lock);
+    mutex_unlock(&config_values_lock);
     return changed;
-}
-
-void config_on_change(struct config *cfg, void (*changed)(void *arg), void *arg)
-{
-    mutex_lock(&apply_lock);
-    cfg->changed = changed;
-    cfg->changed_arg = arg;
-    mutex_unlock(&apply_lock);
-}
-
-static void tell_change(const struct config *cfg)
-{
-    if (cfg->changed != NULL)
-        cfg->changed(cfg->changed_arg);
-}
-
-void config_waiter_add(struct config_waiter *w)
-{
-    w->proposed = true;
-    __atomic_add_fetch(&w->references, 1, __ATOMIC_RELAXED);
-}
-
-void config_waiter_release(struct config_waiter *w, int err)
-{
-    if (err != 0)
-        __atomic_store_n(&w->err, err, __ATOMIC_RELAXED);
-    if (__atomic_sub_fetch(&w->references, 1, __ATOMIC_ACQ_REL) == 0)
-        w->done(w);
-}
-
-/* Other options may set limits to this one. Shared options are numbers: nothing is owned twice. */
-static int share(struct config *cfg, const struct option *o, const union value *v, struct config_waiter *waiter,
-                 struct buf *errors)
-{
-    struct config would;
-    struct buf text = {0};
-    int err;
-
-    mutex_lock(&change_lock);
-    would = *cfg;
-    mutex_unlock(&change_lock);
-    value_store(o, &would, *v);
-    err = config_check(&would, errors);
-    if (err == 0) {
-        value_print(o, v, &text);
-        buf_put_u8(&text, 0);
-        err = cfg->share(cfg->share_arg, o->full, (char *)text.data, waiter, errors);
-    }
-    buf_fini(&text);
-    return err;
-}
-
-/* A stored default replaces an unset or automatic value. Returns the source of the resulting value. */
-static enum source_kind apply_stored_default(const struct config *cfg, unsigned index, enum source_kind kind, union value *v)
-{
-    const struct option *o = &options[index];
-    bool automatic = o->type == OPT_ENUM ? v->i == 0 : v->i == -1; /* "auto" is the first word */
-
-    if (!cfg->sources[index].stored.exists || (kind != SOURCE_DEFAULT && !automatic))
-        return kind;
-    v->i = cfg->sources[index].stored.value;
-    return SOURCE_UPGRADE;
-}
-
-void config_set_stored_default(struct config *cfg, const char *name, struct slice value)
-{
-    int index = option_find(name);
-    char *text = mem_strdup_slice(value);
-    struct stored_default stored = {0};
-    union value parsed, v;
-    struct config_source *s;
-    enum source_kind kind;
-    struct buf why = {0};
-
-    CHECK(index >= 0 && !options[index].shared);
-    s = &cfg->sources[index];
-    if (value.data != NULL && value_parse(&options[index], text, &parsed, &why) == 0)
-        stored = (struct stored_default){true, parsed.i};
-    mem_free(text);
-    if (stored.exists != s->stored.exists || stored.value != s->stored.value) {
-        mutex_lock(&apply_lock);
-        mutex_lock(&change_lock);
-        s->stored = stored;
-        v = value_load(&options[index], cfg);
-        if (s->kind == SOURCE_UPGRADE)
-            CHECK(value_parse(&options[index], options[index].def, &v, &why) == 0);
-        kind = apply_stored_default(cfg, (unsigned)index, s->kind == SOURCE_UPGRADE ? SOURCE_DEFAULT : s->kind, &v);
-        value_store(&options[index], cfg, v);
-        if (kind != s->kind)
-            config_set_source(cfg, (unsigned)index, kind, NULL, 0);
-        mutex_unlock(&change_lock);
-        tell_change(cfg);
-        mutex_unlock(&apply_lock);
-    }
-    buf_fini(&why);
-}
-
-int config_set(struct config *cfg, const char *name, const char *value, struct buf *errors)
-{
-    return config_set_awaited(cfg, name, value, NULL, errors);
-}
-
-int config_set_awaited(struct config *cfg, const char *name, const char *value, struct config_waiter *waiter,
-                       struct buf *errors)
-{
-    int index = option_find(name);
-    struct buf why = {0};
-    union value v;
-    int err;
-
-    if (index < 0) {
-        const char *near = option_nearest(name);
-
-        buf_printf(errors, "unknown option %.80s", name);
-        if (near != NULL)
-            buf_printf(errors, "; did you mean %s?", near);
-        buf_put_u8(errors, '\n');
-        return ERR_NOT_FOUND;
-    }
-    if (!options[index].reloadable && !(options[index].shared && cfg->share != NULL)) {
-        buf_printf(errors, "%s can be changed by a restart only\n", name);
-        return ERR_READ_ONLY;
-    }
-    err = value_parse(&options[index], value, &v, &why);
-    if (err == 0 && options[index].shared && cfg->share != NULL) {
-        err = share(cfg, &options[index], &v, waiter, errors);
-    } else if (err == 0) {
-        mutex_lock(&apply_lock);
-        mutex_lock(&change_lock);
-        config_set_source(cfg, (unsigned)index, apply_stored_default(cfg, (unsigned)index, SOURCE_RUNTIME, &v), NULL, 0);
-        value_store(&options[index], cfg, v);
-        mutex_unlock(&change_lock);
-        tell_change(cfg);
-        mutex_unlock(&apply_lock);
-    } else {
-        buf_put_u8(&why, 0);
-        buf_printf(errors, "%s %s\n", name, (char *)why.data);
-    }
-    buf_fini(&why);
-    return err;
-}
-
-void config_on_share(struct config *cfg, config_share_fn *fn, void *arg)
-{
-    mutex_lock(&apply_lock);
-    cfg->share_arg = arg;
-    cfg->share = fn;
-    mutex_unlock(&apply_lock);
-}
-
-int config_take(struct config *cfg, const char *name, const char *value)
-{
-    int index = option_find(name);
-
-    return index < 0 || !options[index].shared ? ERR_NOT_FOUND : config_override(cfg, name, value);
-}
-
-int config_override(struct config *cfg, const char *name, const char *value)
-{
-    int index = option_find(name), err;
-    const struct option *o;
-    struct config_source *s;
-    struct buf why = {0};
-    union value v, was;
-    bool same;
-
-    CHECK(index >= 0);
-    o = &options[index];
-    err = value_parse(o, value, &v, &why);
-    buf_fini(&why);
-    if (err != 0)
-        return err;
-    mutex_lock(&apply_lock);
-    mutex_lock(&change_lock);
-    s = &cfg->sources[index];
-    was = value_load(o, cfg);
-    same = s->shared && value_equal(o, &was, &v);
-    if (!s->shared)
-        s->own = was.i;
-    s->shared = true;
-    value_store(o, cfg, v);
-    mutex_unlock(&change_lock);
-    if (!value_equal(o, &was, &v))
-        tell_change(cfg);
-    mutex_unlock(&apply_lock);
-    return same;
 }
 
 void config_get_own(const struct config *cfg, const char *name, struct buf *out)
@@ -810,107 +633,47 @@ void config_get_own(const struct config *cfg, const char *name, struct buf *out)
     union value own;
 
     CHECK(index >= 0);
-    mutex_lock(&change_lock);
+    mutex_lock(&config_values_lock);
     own = value_load(&options[index], cfg);
     if (cfg->sources[index].shared)
         own.i = cfg->sources[index].own;
-    mutex_unlock(&change_lock);
+    mutex_unlock(&config_values_lock);
     value_print(&options[index], &own, out);
 }
 
-bool config_differs(const struct config *cfg, const char *name, struct buf *value, struct buf *where)
+bool config_own_differs(const struct config *cfg, const char *name, const char *cluster, struct buf *value, struct buf *where)
 {
     int index = option_find(name);
     const struct config_source *s;
+    struct buf why = {0};
     union value is, own;
     bool differs;
 
-    CHECK(index >= 0);
+    CHECK(index >= 0 && value_parse(&options[index], cluster, &is, &why) == 0);
+    buf_fini(&why);
     s = &cfg->sources[index];
-    mutex_lock(&change_lock);
-    is = value_load(&options[index], cfg);
-    own.i = s->own;
-    differs = s->shared && s->kind != SOURCE_DEFAULT && !value_equal(&options[index], &is, &own);
+    mutex_lock(&config_values_lock);
+    own = s->shared ? (union value){.i = s->own} : value_load(&options[index], cfg);
+    differs = s->kind != SOURCE_DEFAULT && !value_equal(&options[index], &is, &own);
     if (differs) {
         value_print(&options[index], &own, value);
         print_source(s, where);
     }
-    mutex_unlock(&change_lock);
+    mutex_unlock(&config_values_lock);
     return differs;
 }
 
-/* What a file changed of the options that the cluster shares goes there; a file that is as before, or as the cluster, says nothing
- * new. */
-static void share_changed(struct config *cfg, const struct config *next, struct buf *report)
+bool config_differs(const struct config *cfg, const char *name, struct buf *value, struct buf *where)
 {
-    for (unsigned i = 0; i < option_count && cfg->share != NULL; i++) {
-        const struct option *o = &options[i];
-        struct config_source *s = &cfg->sources[i];
-        union value is, was, own = {0};
-        struct buf why = {0};
-        bool changed;
+    struct buf cluster = {0};
+    bool differs;
 
-        if (!o->shared)
-            continue;
-        is = value_load(o, next);
-        mutex_lock(&change_lock);
-        was = value_load(o, cfg);
-        own.i = s->own;
-        changed = s->shared && !value_equal(o, &own, &is);
-        if (changed) {
-            config_set_source(cfg, i, next->sources[i].kind, next->sources[i].file, next->sources[i].line);
-            s->shared = true;
-            s->own = is.i;
-        }
-        mutex_unlock(&change_lock);
-        if (!changed || value_equal(o, &was, &is))
-            continue;
-        buf_printf(report, "%s: ", o->full);
-        value_print(o, &was, report);
-        buf_put_str(report, " -> ");
-        value_print(o, &is, report);
-        if (share(cfg, o, &is, NULL, &why) == 0)
-            buf_put_str(report, " (on all nodes)\n");
-        else
-            buf_printf(report, " (not applied: %.*s)\n", (int)why.len, why.len == 0 ? "" : (const char *)why.data);
-        buf_fini(&why);
-    }
-}
-
-void config_reload(struct config *cfg, const struct config *next, struct buf *report)
-{
-    note_values(next, report);
-    share_changed(cfg, next, report);
-    mutex_lock(&apply_lock);
-    mutex_lock(&change_lock);
-    for (unsigned i = 0; i < option_count; i++) {
-        const struct option *o = &options[i];
-        union value was = value_load(o, cfg), is = value_load(o, next);
-        const struct config_source *s = &next->sources[i];
-        enum source_kind kind = apply_stored_default(cfg, i, s->kind, &is);
-
-        if (value_equal(o, &was, &is) || cfg->sources[i].shared)
-            continue;
-        if (cfg->sources[i].loaded_default && s->loaded_default)
-            continue; /* found out at the start, as the node's name */
-        buf_printf(report, "%s: ", o->full);
-        value_print(o, &was, report);
-        buf_put_str(report, " -> ");
-        value_print(o, &is, report);
-        if (o->reloadable) {
-            /* reloadable options are numbers: nothing is shared between the two */
-            value_store(o, cfg, is);
-            config_set_source(cfg, i, kind, s->file, s->line);
-            buf_put_u8(report, '\n');
-        } else if (strcmp(o->full, "cluster.total_partitions") == 0) {
-            buf_put_str(report, " (ignored: only gomsgctl config set raises it)\n");
-        } else {
-            bool of_bus = strcmp(o->full, "cluster.secret") == 0 || strcmp(o->full, "cluster.former_secret") == 0;
-
-            buf_put_str(report, of_bus ? " (for new connections)\n" : " (at the next start)\n");
-        }
-    }
-    mutex_unlock(&change_lock);
-    tell_change(cfg);
-    mutex_unlock(&apply_lock);
+    CHECK(config_get(cfg, name, &cluster) == 0);
+    buf_put_u8(&cluster, 0);
+    mutex_lock(&config_values_lock);
+    differs = cfg->sources[option_find(name)].shared;
+    mutex_unlock(&config_values_lock);
+    differs = differs && config_own_differs(cfg, name, (const char *)cluster.data, value, where);
+    buf_fini(&cluster);
+    return differs;
 }

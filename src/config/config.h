@@ -5,9 +5,8 @@
  * line"), the option and what would be right; a file with an error is refused whole.
  *
  * Threads. config_load, _check, _print, _free: one thread, before or after everything else. While running,
- * fields of START options never change: read them plainly. Fields of RELOAD options are numbers, changed by
- * config_set and config_reload (serialised by a lock inside) with an atomic store: read them with
- * CONFIG_GET(cfg, field). */
+ * fields of START options never change: read them plainly. Fields of RELOAD options are numbers, which change.h
+ * changes with atomic stores: read them with CONFIG_GET(cfg, field). */
 #ifndef GM_CONFIG_CONFIG_H
 #define GM_CONFIG_CONFIG_H
 
@@ -34,6 +33,8 @@ enum config_tls_version { CONFIG_TLS_1_2, CONFIG_TLS_1_3 };
 enum config_bus_tls { CONFIG_BUS_TLS_OFF, CONFIG_BUS_TLS_OPTIONAL, CONFIG_BUS_TLS_REQUIRED };
 enum config_requeue_order { CONFIG_REQUEUE_AUTO, CONFIG_REQUEUE_REQUEUED, CONFIG_REQUEUE_PUBLISHED };
 enum config_rebalance_by { CONFIG_REBALANCE_AUTO, CONFIG_REBALANCE_COUNT, CONFIG_REBALANCE_LOAD };
+enum config_allow_everyone { CONFIG_ALLOW_EVERYONE_FALSE, CONFIG_ALLOW_EVERYONE_TRUE, CONFIG_ALLOW_EVERYONE_AUTO };
+enum config_trust_loopback { CONFIG_TRUST_FALSE, CONFIG_TRUST_TRUE, CONFIG_TRUST_AUTO };
 enum config_guest { CONFIG_GUEST_LOCAL, CONFIG_GUEST_OPEN };
 
 #define CONFIG_FIELD_BOOL(s, n) int64_t s##_##n;
@@ -52,21 +53,15 @@ enum config_guest { CONFIG_GUEST_LOCAL, CONFIG_GUEST_OPEN };
 /* ENUM("words") pastes to CONFIG_FIELD_ENUM("words"), which gives the macro that takes the names. */
 #define CONFIG_FIELD_ENUM(words) CONFIG_FIELD_ENUM_
 
-struct config_source;
-
-/* Collects the results of the cluster-wide changes that a worker makes: it cannot wait for them. */
-struct config_waiter {
-    unsigned references;                   /* atomic: one for the owner, and one per unanswered proposal */
-    bool proposed;                         /* there was at least one proposal; only for the owner's thread */
-    int err;                               /* of a failed proposal; valid in `done` */
-    void (*done)(struct config_waiter *w); /* on the thread that releases the last reference */
+enum {
+#define OPTION(section, name, ...) CONFIG_INDEX_##section##_##name,
+#include "config/options.def"
+#undef OPTION
+    CONFIG_OPTIONS
 };
-void config_waiter_add(struct config_waiter *w); /* on the owner's thread, for each proposal */
-void config_waiter_release(struct config_waiter *w, int err);
 
-/* Proposes the value to the cluster. 0, or ERR_* with one line in `why`. `waiter` may be NULL. */
-typedef int config_share_fn(void *arg, const char *name, const char *value, struct config_waiter *waiter,
-                            struct buf *why);
+struct config_cluster;
+struct config_source;
 
 struct config {
 #define OPTION(section, name, type, def, min, max, when, help) CONFIG_FIELD_##type(section, name)
@@ -77,8 +72,8 @@ struct config {
     const char *own_seed;          /* of cluster_seeds: an address of this machine; NULL: none is known */
     void (*changed)(void *arg);    /* config_on_change */
     void *changed_arg;
-    config_share_fn *share;        /* config_on_share */
-    void *share_arg;
+    const struct config_cluster *cluster; /* borrowed: config_on_share; NULL on a standalone node */
+    void *cluster_arg;
 };
 
 #define CONFIG_GET(cfg, field) __atomic_load_n(&(cfg)->field, __ATOMIC_RELAXED)
@@ -145,36 +140,15 @@ bool config_is_set(const struct config *cfg, const char *name);
 bool config_is_shared(const struct config *cfg, const char *name);
 /* Where it came from: "default", "FILE:LINE", "environment VARIABLE", "derived", "command line", "runtime", "cluster", "upgrade". */
 int config_get_source(const struct config *cfg, const char *name, struct buf *out);
-/* Any thread. ERR_NOT_FOUND, ERR_INVALID, ERR_READ_ONLY (needs a restart) with one line in errors. */
-int config_set(struct config *cfg, const char *name, const char *value, struct buf *errors);
-/* The same; a proposal that is still unanswered on return is added to `waiter`, unless that is NULL. */
-int config_set_awaited(struct config *cfg, const char *name, const char *value, struct config_waiter *waiter,
-                       struct buf *errors);
-/* Sets the default that an upgrade stored for a numeric node option; SLICE_NONE removes it. It applies while the
- * option is unset or automatic (auto, -1). One thread at a time. */
-void config_set_stored_default(struct config *cfg, const char *name, struct slice value);
-/* SIGHUP: takes over what `next` has for reloadable options; one line a change in `report`, also for those
- * that wait for a restart. Any thread; `next` stays the caller's. */
-void config_reload(struct config *cfg, const struct config *next, struct buf *report);
 /* Writes into `file` the options that were changed while running, but for the cluster's, and `value` for the
  * option `name`. Its other lines stay. 0, or ERR_* with the reason in errors. Any thread that may block. */
 int config_rewrite(const struct config *cfg, const char *file, const char *name, const char *value,
                    struct buf *errors);
-/* `changed` runs after each config_set and config_reload, on its thread, one at a time and in the order of the changes: whoever had to copy a value takes the new one over there, whichever way it
- * came. It may take locks, but must not change options. To be set before another thread may change any. */
-void config_on_change(struct config *cfg, void (*changed)(void *arg), void *arg);
-
-/* ---- options that all nodes of a cluster have alike ----
- *
- * From here on config_set gives their values to `share` instead of storing them, and so does config_reload with those that the file has changed. No lock is held meanwhile. Before other threads
- * may change any. */
-void config_on_share(struct config *cfg, config_share_fn *share, void *arg);
-/* The cluster's value comes into force; the node's own is remembered. Any thread. 1: it is in force already; 0; ERR_NOT_FOUND, ERR_INVALID: another build's. */
-int config_take(struct config *cfg, const char *name, const char *value);
-int config_override(struct config *cfg, const char *name, const char *value); /* the same for any numeric option */
 /* This node's own value of a numeric option, even if the cluster's is in force. */
 void config_get_own(const struct config *cfg, const char *name, struct buf *out);
-/* Whether this node's file or command line says otherwise than the cluster: its value, and where it stands. */
+/* Whether this node's file or command line says otherwise than `cluster`, a valid value: its own, and where it stands. */
+bool config_own_differs(const struct config *cfg, const char *name, const char *cluster, struct buf *value, struct buf *where);
+/* The same for the cluster's value that is in force. */
 bool config_differs(const struct config *cfg, const char *name, struct buf *value, struct buf *where);
 
 #endif

@@ -220,12 +220,9 @@ static bool serve_all_interfaces(struct config *cfg)
 /* Open access relies on the listen addresses, so a DNS failure must not widen them. */
 static bool has_open_default_listener(const struct config *cfg)
 {
-    bool open = config_allows_unauthenticated(cfg) || config_guest_is_open(cfg) ||
-                cfg->security_open_protocols.count != 0 || config_has_open_listener(cfg);
-
-    return open && (config_is_default(cfg, (unsigned)option_find("resp.listen")) ||
-                    config_is_default(cfg, (unsigned)option_find("kafka.listen")) ||
-                    config_is_default(cfg, (unsigned)option_find("amqp.listen")));
+    return config_is_open(cfg) && (config_is_default(cfg, (unsigned)option_find("resp.listen")) ||
+                                   config_is_default(cfg, (unsigned)option_find("kafka.listen")) ||
+                                   config_is_default(cfg, (unsigned)option_find("amqp.listen")));
 }
 
 void config_reach(struct config *cfg)

@@ -4,6 +4,7 @@
 
 #include <stddef.h>
 
+#include "base/mutex.h"
 #include "config/config.h"
 
 enum option_type {
@@ -83,6 +84,15 @@ bool value_equal(const struct option *o, const union value *a, const union value
 union value value_load(const struct option *o, const struct config *cfg); /* borrowed */
 /* Frees the old value and takes the new; numbers by an atomic store. */
 void value_store(const struct option *o, struct config *cfg, union value v);
+/* The two halves of value_store. The second computes the fields that depend on several options. */
+void value_store_only(const struct option *o, struct config *cfg, union value v);
+void value_derive(struct config *cfg);
+
+/* Guards values and sources. Taken last; nothing is called under it. */
+extern struct mutex config_values_lock;
+/* Checks the options that limit each other. 0, or ERR_INVALID with lines in `errors`. */
+int config_check_limits(const struct config *cfg, struct buf *errors);
+void config_note_values(const struct config *cfg, struct buf *out); /* a line for each suspicious value */
 
 /* Whether the option has its default, also when a file says so. */
 bool config_is_default(const struct config *cfg, unsigned index);

@@ -176,3 +176,9 @@ bool config_has_open_listener(const struct config *cfg)
     }
     return false;
 }
+
+bool config_is_open(const struct config *cfg)
+{
+    return config_allows_unauthenticated(cfg) || config_guest_is_open(cfg) ||
+           cfg->security_open_protocols.count != 0 || config_has_open_listener(cfg);
+}

@@ -13,5 +13,7 @@ struct listener_policy config_policy_of(const struct config *cfg, const char *pr
                                         const char *address);
 /* Whether an item admits remote clients without a login. */
 bool config_has_open_listener(const struct config *cfg);
+/* Whether any setting admits remote clients without a login. */
+bool config_is_open(const struct config *cfg);
 
 #endif

@@ -187,6 +187,9 @@ static int parse_word(const struct option *o, const char *text, int64_t *ret, st
     const char *p = o->words;
     size_t len = strlen(text);
 
+    if (strcmp(p, "false true auto") == 0 && parse_bool(text, ret, why) == 0)
+        return 0; /* in any spelling of a boolean */
+    buf_clear(why);
     for (int64_t i = 0; *p != '\0'; i++) {
         size_t n = strcspn(p, " ");
 
@@ -551,7 +554,7 @@ union value value_load(const struct option *o, const struct config *cfg)
     return v;
 }
 
-void value_store(const struct option *o, struct config *cfg, union value v)
+void value_store_only(const struct option *o, struct config *cfg, union value v)
 {
     void *field = (char *)cfg + stored_at(o);
     union value old = value_load(o, cfg);
@@ -566,5 +569,15 @@ void value_store(const struct option *o, struct config *cfg, union value v)
         __atomic_store_n((int64_t *)field, v.i, __ATOMIC_RELAXED);
     if (is_text(o) || is_list(o))
         value_fini(o, &old);
+}
+
+void value_derive(struct config *cfg)
+{
     __atomic_store_n(&cfg->kv_ack, kv_ack_in_effect(cfg), __ATOMIC_RELAXED);
+}
+
+void value_store(const struct option *o, struct config *cfg, union value v)
+{
+    value_store_only(o, cfg, v);
+    value_derive(cfg);
 }

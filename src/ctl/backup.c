@@ -1,4 +1,4 @@
-/* Downloads, verifies and restores backups. A backup runs in rounds: each fixes a cluster-wide backup point
+/* Downloads backups. A backup runs in rounds: each fixes a cluster-wide backup point
  * and fetches the pieces that the directory lacks. If a node fails, the next round fixes a new point and
  * reuses everything fetched so far. */
 #include "ctl/backup.h"
@@ -7,7 +7,6 @@
 #include <math.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -15,32 +14,27 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "cluster/backup/offline_topics.h"
-#include "cluster/backup/restore.h"
 #include "cluster/backup/protocol.h"
 #include "config/size.h"
 #include "ctl/backup_bucket.h"
 #include "ctl/backup_client.h"
+#include "ctl/backup_report.h"
 #include "ctl/client/admin_client.h"
-#include "ctl/progress.h"
 
 #define MIB (1024.0 * 1024.0)
 #define RATE_LEAST 0.01 /* MiB a second */
 
 enum {
     RATE_DEFAULT = 100,
-    KEEP_MAX = 100000,
     SUM_DISCOUNT = 8, /* a remote checksum uses the disk but not the network */
     CANDIDATES = 3,   /* local pieces tried for each piece of the backup point */
     BROKEN_MAX = 20,  /* rounds that fail while pieces are fetched */
-    DAMAGED_MAX = 3,  /* of those, for a corrupt piece, which may just have been compacted */
+    DAMAGED_MAX =
+        3, /* of those, for a corrupt piece, which may just have been compacted, or for remote records */
+    CLAIM_RETRY_MS = 1000, /* a leader stores a trim within that time */
     RETRY_MS = 250,
     BACKOFF_FACTOR = 9, /* after a failed backup point, wait this multiple of its write pause */
     RANGE_LEAST = 4096,
-};
-
-struct meter {
-    struct progress progress;
-    uint64_t done;
 };
 
 struct backup {
@@ -52,107 +46,11 @@ struct backup {
     struct backup_nodes *nodes;
     struct manifest point;
     struct buf why;
-    struct meter meter;
+    struct backup_meter meter;
     uint64_t due_us; /* when the rate limit allows the next request */
     uint64_t fetched;
     bool folder_failed; /* another round would not help */
 };
-
-/* ---- output ---- */
-
-static int refuse(struct buf *why)
-{
-    fprintf(stderr, "gomsgctl: %.*s\n", (int)why->len, (const char *)why->data);
-    buf_fini(why);
-    return EXIT_REFUSED;
-}
-
-static void count(void *arg, size_t bytes)
-{
-    struct meter *m = arg;
-
-    m->done += bytes;
-    progress_update(&m->progress, m->done, 0);
-}
-
-static void put_number(json_t *report, const char *name, uint64_t n)
-{
-    json_object_set_new(report, name, json_integer((json_int_t)n));
-}
-
-static void put_id(json_t *report, const char *name, const uint8_t id[16])
-{
-    char text[33];
-
-    identity_hex(id, text);
-    json_object_set_new(report, name, json_string(text));
-}
-
-struct offline_report {
-    const struct manifest *manifest;
-    json_t *topics;
-};
-
-static void report_offline_log(const struct offline_log *l, void *arg)
-{
-    const struct offline_report *r = arg;
-    const struct backup_log *kept = manifest_find(r->manifest, LOG_TOPIC, l->id);
-    json_t *name = json_stringn((const char *)l->topic.data, l->topic.len);
-
-    fprintf(stderr, "gomsgctl: partition %u of topic %.*s was offline; the backup has ", l->index,
-            (int)l->topic.len, (const char *)l->topic.data);
-    if (kept != NULL)
-        fprintf(stderr, "only its records before offset %lld, from an earlier backup\n",
-                (long long)kept->end);
-    else
-        fprintf(stderr, "none of its records\n");
-    if (!json_equal(name, json_array_get(r->topics, json_array_size(r->topics) - 1)))
-        json_array_append(r->topics, name);
-    json_decref(name);
-}
-
-static void report_offline_topics(const struct manifest *m, json_t *report)
-{
-    struct offline_report r = {m, json_array()};
-
-    manifest_each_offline_log(m, report_offline_log, &r);
-    if (json_array_size(r.topics) != 0)
-        json_object_set(report, "offline_topics", r.topics);
-    json_decref(r.topics);
-}
-
-static json_t *report_of(const struct manifest *m, const struct backup_contents *contents)
-{
-    json_t *report = json_object();
-    char time[CLOCK_TEXT];
-
-    put_id(report, "cluster_id", m->cluster_id);
-    json_object_set_new(report, "time", json_string(clock_text(m->time_ms, time)));
-    put_number(report, "level", m->level);
-    put_number(report, "partitions", m->partitions);
-    if (contents != NULL) {
-        put_number(report, "topics", contents->topics);
-        put_number(report, "queues", contents->queues);
-        put_number(report, "users", contents->users);
-    }
-    put_number(report, "pieces", m->piece_count);
-    put_number(report, "total_bytes", manifest_bytes(m));
-    report_offline_topics(m, report);
-    return report;
-}
-
-static int show(const struct ctl_options *o, json_t *report)
-{
-    char *text = json_dumps(report, JSON_COMPACT);
-
-    if (o->json)
-        render_json(text);
-    else
-        render_object(report);
-    free(text);
-    json_decref(report);
-    return EXIT_DONE;
-}
 
 /* ---- one piece ---- */
 
@@ -245,7 +143,7 @@ static bool read_old(struct backup *b, const struct backup_log *l, const struct 
 
 static int fetch_from(struct backup *b, const struct backup_log *l, struct backup_piece *p, uint64_t pos)
 {
-    count(&b->meter, pos);
+    backup_meter_add(&b->meter, pos);
     while (pos < p->bytes) {
         size_t len = range_of(b, p->bytes - pos);
         struct slice range;
@@ -259,7 +157,7 @@ static int fetch_from(struct backup *b, const struct backup_log *l, struct backu
             return err;
         pos += len;
         b->fetched += len;
-        count(&b->meter, len);
+        backup_meter_add(&b->meter, len);
     }
     return in_folder(b, folder_end(b->folder, &b->point, l, p, keepalive, b, &b->why));
 }
@@ -274,7 +172,7 @@ static int get_piece(struct backup *b, const struct backup_log *l, struct backup
     /* A bucket verifies its objects itself. */
     if (found && old.bytes == p->bytes && (backup_is_in_bucket(b->dir) || read_old(b, l, &old, keepalive))) {
         p->crc = old.crc;
-        count(&b->meter, p->bytes);
+        backup_meter_add(&b->meter, p->bytes);
         return 0;
     }
     err = in_folder(b, folder_begin(b->folder, &b->why));
@@ -289,19 +187,29 @@ static int get_piece(struct backup *b, const struct backup_log *l, struct backup
 /* ---- rounds ---- */
 
 /* A new, empty cluster at the old address must not overwrite the backup that it needs. */
+int backup_load_previous(struct backup_folder *f, const char *location, const uint8_t cluster_id[16],
+                         struct buf *why, struct manifest *ret)
+{
+    int err = folder_load(f, why, ret);
+
+    if (err == 0 && memcmp(ret->cluster_id, cluster_id, sizeof(ret->cluster_id)) != 0) {
+        buf_printf(why, "%s holds the backup of another cluster; use a new %s", location,
+                   backup_is_in_bucket(location) ? "prefix" : "directory");
+        err = ERR_FOREIGN;
+    } else if (err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
+        buf_clear(why);
+        manifest_fini(ret);
+        *ret = (struct manifest){0};
+        err = 0;
+    }
+    return err;
+}
+
 static int check_folder(struct backup *b)
 {
     struct manifest last;
-    int err = folder_load(b->folder, &b->why, &last);
+    int err = backup_load_previous(b->folder, b->dir, b->point.cluster_id, &b->why, &last);
 
-    if (err == 0 && memcmp(last.cluster_id, b->point.cluster_id, sizeof(last.cluster_id)) != 0) {
-        buf_printf(&b->why, "%s holds the backup of another cluster; use a new %s", b->dir,
-                   backup_is_in_bucket(b->dir) ? "prefix" : "directory");
-        err = ERR_FOREIGN;
-    } else if (err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
-        buf_clear(&b->why);
-        err = 0;
-    }
     manifest_fini(&last);
     return in_folder(b, err != 0 ? err : folder_scan(b->folder, &b->why));
 }
@@ -348,12 +256,17 @@ static int fix_point(struct backup *b)
 static int run_rounds(struct backup *b)
 {
     for (unsigned broken = 1, damaged = 0;; broken++) {
+        uint64_t fixed_us = clock_boot_us();
         int err = fix_point(b);
 
         if (err != 0)
             return err;
         err = get_pieces(b);
         damaged += err == ERR_CORRUPT;
+        if (err == 0 && (err = backup_nodes_claim(b->nodes, &b->point, fixed_us, &b->why)) != 0) {
+            damaged++;
+            thread_sleep_ms(CLAIM_RETRY_MS);
+        }
         if (err == 0 || err == ERR_ACCESS || b->folder_failed || broken == BROKEN_MAX ||
             damaged == DAMAGED_MAX)
             return err;
@@ -440,7 +353,7 @@ static bool read_arguments(struct backup *b, int argc, char *const *argv)
     for (int i = 0; i < argc; i++) {
         if (strcmp(argv[i], "--keep") == 0) {
             if (++i == argc || !slice_to_i64(slice_str(argv[i]), &b->keep) || b->keep < 1 ||
-                b->keep > KEEP_MAX)
+                b->keep > BUCKET_KEEP_MAX)
                 return false;
         } else if (strcmp(argv[i], "--rate") != 0) {
             if (b->dir != NULL)
@@ -465,6 +378,11 @@ static void warn_of_cache_mode(const struct ctl_options *o)
     json_decref(rows);
 }
 
+static void release_claim(void *backup, const struct manifest *deleted)
+{
+    backup_release_claim(((struct backup *)backup)->options, deleted);
+}
+
 int backup_main(const struct ctl_options *o, int argc, char *const *argv)
 {
     struct backup b = {.options = o};
@@ -487,149 +405,22 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
     if (err == 0)
         err = keep_offline_logs(&b);
     backup_nodes_free(b.nodes);
-    if (err == 0)
-        err = folder_commit(b.folder, &b.point, &b.why);
+    if (err == 0) /* after a failure, the manifest may exist nevertheless */
+        err = folder_commit(b.folder, &b.point, release_claim, &b, &b.why);
+    else
+        backup_release_claim(o, &b.point);
     if (err == 0) {
-        json_t *report = report_of(&b.point, NULL);
+        json_t *report = backup_report_of(&b.point, NULL);
 
-        put_number(report, "fetched_bytes", b.fetched);
+        backup_report_number(report, "fetched_bytes", b.fetched);
         warn_of_cache_mode(o);
         backup_report_completion(o);
-        code = show(o, report);
+        code = backup_report_show(o, report);
     } else {
-        code = refuse(&b.why);
+        code = backup_refuse(&b.why);
     }
     folder_close(b.folder);
     manifest_fini(&b.point);
     buf_fini(&b.why);
     return code;
-}
-
-/* ---- without a server ---- */
-
-/* Only verifies if data_dir is NULL. */
-static int read_backup(const struct ctl_options *o, const char *dir, const char *name, const char *data_dir)
-{
-    struct manifest m = {0};
-    struct meter meter = {0};
-    struct restore_source from = {.manifest = &m, .progress = count, .arg = &meter};
-    struct backup_contents contents;
-    struct identity id;
-    struct buf why = {0};
-    json_t *report = NULL;
-    int err = backup_is_in_bucket(dir) ? bucket_open_for_reading(dir, name, &why, &from.folder)
-                                       : folder_open(dir, false, &why, &from.folder);
-
-    if (err == 0)
-        err = folder_load(from.folder, &why, &m);
-    if (err == 0) {
-        progress_begin(&meter.progress, data_dir == NULL ? "verify" : "restore", manifest_bytes(&m));
-        err = data_dir == NULL ? backup_verify(&from, &why, &contents)
-                               : backup_restore(&from, data_dir, &why, &contents, &id);
-        progress_end(&meter.progress);
-    }
-    if (err == 0)
-        report = report_of(&m, &contents);
-    if (err == 0 && contents.remote_bytes != 0)
-        fprintf(stderr,
-                "gomsgctl: tiered topics have %llu bytes in their bucket, which the backup only refers to "
-                "and which were not checked; "
-                "a restored cluster needs the same s3.bucket and s3.prefix\n",
-                (unsigned long long)contents.remote_bytes);
-    if (err == ERR_CORRUPT && backup_is_in_bucket(dir))
-        buf_put_str(&why,
-                    data_dir == NULL
-                        ? "; if the cluster still has the data, delete this object and take a new backup"
-                        : "; select another backup of gomsgctl backup list with --name");
-    if (err == 0 && data_dir != NULL) {
-        put_id(report, "new_cluster_id", id.cluster_id);
-        put_number(report, "node", id.node_id);
-        fprintf(stderr,
-                "gomsgctl: start a node on %s with cluster.total_partitions %u; others join it with "
-                "empty data directories\n",
-                data_dir, contents.partitions_option);
-    }
-    folder_close(from.folder);
-    manifest_fini(&m);
-    return err == 0 ? show(o, report) : refuse(&why);
-}
-
-/* Reads `count` paths, of which the first is the backup, and --name. */
-static bool read_selection(int argc, char *const *argv, int count, const char **ret_paths,
-                           const char **ret_name)
-{
-    int found = 0;
-
-    *ret_name = NULL;
-    for (int i = 0; i < argc; i++) {
-        if (strcmp(argv[i], "--name") == 0 && i + 1 < argc)
-            *ret_name = argv[++i];
-        else if (found < count)
-            ret_paths[found++] = argv[i];
-        else
-            return false;
-    }
-    return found == count && (*ret_name == NULL || backup_is_in_bucket(ret_paths[0]));
-}
-
-int backup_verify_main(const struct ctl_options *o, int argc, char *const *argv)
-{
-    const char *dir, *name;
-
-    if (!read_selection(argc, argv, 1, &dir, &name)) {
-        fprintf(stderr, "usage: gomsgctl backup verify DIR\n"
-                        "       gomsgctl backup verify s3://BUCKET/PREFIX [--name BACKUP]\n");
-        return EXIT_USAGE;
-    }
-    signal(SIGPIPE, SIG_IGN);
-    return read_backup(o, dir, name, NULL);
-}
-
-int restore_main(const struct ctl_options *o, int argc, char *const *argv)
-{
-    const char *paths[2], *name;
-
-    if (!read_selection(argc, argv, 2, paths, &name) || paths[1][0] == '\0') {
-        fprintf(stderr, "usage: gomsgctl restore DIR DATA_DIR\n"
-                        "       gomsgctl restore s3://BUCKET/PREFIX DATA_DIR [--name BACKUP]\n");
-        return EXIT_USAGE;
-    }
-    signal(SIGPIPE, SIG_IGN);
-    umask(077);
-    return read_backup(o, paths[0], name, paths[1]);
-}
-
-static void add_listed(const char *name, const struct manifest *m, const char *error, void *rows)
-{
-    json_t *row = json_pack("{s:s, s:s}", "name", name, "error", error);
-
-    if (m != NULL)
-        json_object_update_new(row, report_of(m, NULL));
-    json_array_append_new(rows, row);
-}
-
-int backup_list_main(const struct ctl_options *o, const char *url)
-{
-    struct buf why = {0};
-    json_t *rows;
-    int err;
-
-    if (!backup_is_in_bucket(url)) {
-        fprintf(stderr, "usage: gomsgctl backup list s3://BUCKET/PREFIX    (a directory holds one backup)\n");
-        return EXIT_USAGE;
-    }
-    rows = json_array();
-    err = bucket_each_backup(url, add_listed, rows, &why);
-    if (err == 0 && json_array_size(rows) == 0)
-        fprintf(stderr, "gomsgctl: %s holds no backup\n", url);
-    if (err == 0 && o->json)
-        render_as_json(rows);
-    else if (err == 0)
-        render_table(rows, "name:NAME:s|time:TIME:s|total_bytes:SIZE:B|cluster_id:CLUSTER:s-|error:NOTES:w",
-                     o->style);
-    json_decref(rows);
-    if (err != 0)
-        return refuse(&why);
-    buf_fini(&why);
-    return EXIT_DONE;
 }

@@ -1,48 +1,42 @@
 #include "ctl/backup_bucket.h"
 
 #include <ctype.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/err.h"
 #include "base/fileio.h"
+#include "base/map.h"
 #include "base/mem.h"
-#include "base/rand.h"
-#include "base/vec.h"
+#include "cluster/backup/remote_records.h"
 #include "cluster/backup/remote_store.h"
 #include "config/config.h"
+#include "s3/bucket_listing.h"
+#include "s3/bucket_lock.h"
 #include "s3/s3.h"
 
 #define SCHEME "s3://"
 #define MANIFESTS "manifests/"
 #define PIECES "pieces/"
-#define LOCKS "locks/"
 #define KEEP "keep"
-#define UPLOAD_LOCK "upload"
-#define PRUNE_LOCK "prune"
+#define KEEP_CHANGES "keep-changes/"
 
-enum {
-    KEEP_DEFAULT = 7,
-    KEEP_DIGITS = 10,
-    PART_BYTES = 8 << 20,
-    NAME_BYTES = 80,
-    KEY_BYTES = 96,
-    SEQUENCE_DIGITS = 8,
-    LOCK_RENEWAL_US = 30000000,
-    LOCK_EXPIRY_S = 600
-};
+enum { KEEP_DEFAULT = 7, KEEP_DIGITS = 10, PART_BYTES = 8 << 20, SEQUENCE_DIGITS = 8 };
 
 struct bucket {
     struct remote_store store;
     struct s3 *s3;              /* owned */
     const char *url, *selected; /* borrowed */
     uint32_t keep;              /* 0: as stored */
-    char lock[KEY_BYTES];       /* its key; empty: none */
-    uint64_t locked_us;
+    bool writes;
+    backup_deleted_fn *deleted; /* during a commit */
+    void *deleted_arg;
+    bucket_pruned_fn *pruned; /* NULL, except in the destination of a copy */
+    void *pruned_arg;
+    struct bucket_lock *lock;       /* owned; NULL: none */
+    char loaded[BUCKET_NAME_BYTES]; /* the manifest that is being restored or verified */
 };
 
 static struct bucket *bucket_of(struct remote_store *store)
@@ -50,136 +44,26 @@ static struct bucket *bucket_of(struct remote_store *store)
     return CONTAINER_OF(store, struct bucket, store);
 }
 
-/* ---- listings ---- */
-
-struct object {
-    char name[NAME_BYTES];
-    uint64_t bytes;
-    int64_t modified_s;
-};
-
-struct objects {
-    struct object *items; /* owned; by name */
-    size_t count, cap;
-};
-
-static void add_object(const struct s3_entry *e, void *objects)
+static int list_manifests(struct bucket *b, struct bucket_listing *ret, struct buf *why)
 {
-    struct objects *all = objects;
-
-    if (strlen(e->name) >= NAME_BYTES)
-        return;
-    VEC_RESERVE(all->items, all->count, all->cap, 16);
-    all->items[all->count] = (struct object){.bytes = e->bytes, .modified_s = e->modified_s};
-    memcpy(all->items[all->count++].name, e->name, strlen(e->name) + 1);
+    return bucket_list(b->s3, MANIFESTS, "99999999-99999999T999999Z", ret, why);
 }
 
-static bool is_named_like(const char *name, const char *pattern)
+static unsigned long next_sequence(const struct bucket_listing *all)
 {
-    while (*pattern != '\0' && (*pattern == '9' ? isdigit((unsigned char)*name) : *name == *pattern)) {
-        name++;
-        pattern++;
-    }
-    return *pattern == '\0' && *name == '\0';
+    return 1 + (all->count == 0 ? 0 : strtoul(all->items[all->count - 1].name, NULL, 10));
 }
 
-static void add_manifest(const struct s3_entry *e, void *objects)
+static int lock(struct bucket *b, enum bucket_lock_kind kind, unsigned conflicting, struct buf *why)
 {
-    if (is_named_like(e->name, "99999999-99999999T999999Z"))
-        add_object(e, objects);
-}
-
-static int compare_objects(const void *a, const void *b)
-{
-    return strcmp(((const struct object *)a)->name, ((const struct object *)b)->name);
-}
-
-static int list(struct bucket *b, const char *directory, struct objects *ret, struct buf *why)
-{
-    int err =
-        s3_list(b->s3, directory, strcmp(directory, MANIFESTS) == 0 ? add_manifest : add_object, ret, why);
-
-    if (ret->count != 0)
-        qsort(ret->items, ret->count, sizeof(ret->items[0]), compare_objects);
-    return err;
-}
-
-static int delete_object(struct bucket *b, const char *directory, const struct object *o, struct buf *why)
-{
-    char key[KEY_BYTES];
-
-    snprintf(key, sizeof(key), "%s%s", directory, o->name);
-    return s3_delete(b->s3, key, why);
-}
-
-/* ---- locks ---- */
-
-static int write_lock(struct bucket *b, struct buf *why)
-{
-    b->locked_us = clock_boot_us();
-    return s3_put(b->s3, b->lock, SLICE_LIT("gomsgctl"), why);
-}
-
-static int renew_lock(struct bucket *b, struct buf *why)
-{
-    uint64_t age_us = clock_boot_us() - b->locked_us;
-
-    if (b->lock[0] == '\0' || age_us < LOCK_RENEWAL_US)
-        return 0;
-    return write_lock(b, why);
-}
-
-static void unlock(struct bucket *b)
-{
-    struct buf ignored = {0}; /* it expires */
-
-    if (b->lock[0] != '\0')
-        (void)s3_delete(b->s3, b->lock, &ignored);
-    b->lock[0] = '\0';
-    buf_fini(&ignored);
-}
-
-/* ERR_IN_USE: there is a lock of that kind. Ages are by the service's clock, since ours was just written. */
-static int check_locks(struct bucket *b, const char *kind, struct buf *why)
-{
-    struct objects locks = {0};
-    int64_t now_s = 0;
-    int err = write_lock(b, why);
-
-    if (err == 0)
-        err = list(b, LOCKS, &locks, why);
-    for (size_t i = 0; i < locks.count; i++)
-        now_s = MAX_OF(now_s, locks.items[i].modified_s);
-    for (size_t i = 0; i < locks.count && err == 0; i++) {
-        const struct object *o = &locks.items[i];
-        int64_t left_s = o->modified_s + LOCK_EXPIRY_S - now_s;
-
-        if (strncmp(o->name, kind, strlen(kind)) != 0)
-            continue;
-        if (left_s > 0)
-            buf_printf(why,
-                       "%s is in use by another gomsgctl; if that was killed, " LOCKS "%s expires in %" PRId64
-                       " s",
-                       b->url, o->name, left_s);
-        err = left_s > 0 ? ERR_IN_USE : delete_object(b, LOCKS, o, why);
-    }
-    mem_free(locks.items);
-    return err;
-}
-
-static int lock(struct bucket *b, const char *kind, const char *conflicting, struct buf *why)
-{
-    uint64_t id;
-
-    unlock(b);
-    rand_secure(&id, sizeof(id));
-    snprintf(b->lock, sizeof(b->lock), LOCKS "%s-%016" PRIx64, kind, id);
-    return check_locks(b, conflicting, why);
+    bucket_lock_free(b->lock);
+    b->lock = bucket_lock_new(b->s3, b->url, kind);
+    return bucket_lock_acquire(b->lock, conflicting, why);
 }
 
 /* ---- pieces ---- */
 
-static bool piece_of(const struct object *part, char ret_name[PIECE_NAME_SIZE], uint64_t *ret_bytes)
+static bool piece_of(const struct listed_object *part, char ret_name[PIECE_NAME_SIZE], uint64_t *ret_bytes)
 {
     snprintf(ret_name, PIECE_NAME_SIZE, "%.*s", PIECE_NAME_SIZE - 1, part->name);
     return piece_name_parse(ret_name, ret_bytes);
@@ -187,8 +71,8 @@ static bool piece_of(const struct object *part, char ret_name[PIECE_NAME_SIZE], 
 
 static int list_pieces(struct remote_store *store, struct buf *names, struct buf *why)
 {
-    struct objects parts = {0};
-    int err = list(bucket_of(store), PIECES, &parts, why);
+    struct bucket_listing parts = {0};
+    int err = bucket_list(bucket_of(store)->s3, PIECES, NULL, &parts, why);
 
     for (size_t i = 0; i < parts.count;) {
         char name[PIECE_NAME_SIZE];
@@ -212,6 +96,7 @@ static int check_temporary_file(int err, struct buf *why)
     return err;
 }
 
+/* An interrupted backup may have left some of the parts. */
 static int transfer(struct bucket *b, const struct piece_transfer *t, bool uploads, struct buf *why)
 {
     struct buf part = {0};
@@ -219,7 +104,7 @@ static int transfer(struct bucket *b, const struct piece_transfer *t, bool uploa
 
     for (uint64_t pos = 0; err == 0 && (pos == 0 || pos < t->bytes); pos += PART_BYTES) {
         size_t len = (size_t)MIN_OF(t->bytes - pos, (uint64_t)PART_BYTES);
-        char key[KEY_BYTES];
+        char key[BUCKET_KEY_BYTES];
 
         snprintf(key, sizeof(key), pos == 0 ? PIECES "%s" : PIECES "%s.%u", t->name,
                  (unsigned)(pos / PART_BYTES));
@@ -227,10 +112,8 @@ static int transfer(struct bucket *b, const struct piece_transfer *t, bool uploa
         err = uploads ? check_temporary_file(file_pread_all(t->fd, buf_reserve(&part, len), len, pos), why)
                       : s3_get(b->s3, key, 0, len, &part, why);
         if (err == 0)
-            err = uploads ? s3_put(b->s3, key, slice_of(part.data, len), why)
+            err = uploads ? s3_put_or_keep(b->s3, key, slice_of(part.data, len), why)
                           : check_temporary_file(file_pwrite_all(t->fd, part.data, len, pos), why);
-        if (err == 0)
-            err = renew_lock(b, why);
     }
     buf_fini(&part);
     return err;
@@ -241,19 +124,41 @@ static int upload(struct remote_store *store, const struct piece_transfer *t, st
     return transfer(bucket_of(store), t, true, why);
 }
 
+static bool loaded_backup_is_gone(struct bucket *b)
+{
+    struct bucket_listing all = {0};
+    struct buf ignored = {0};
+    bool gone = list_manifests(b, &all, &ignored) == 0 && bucket_listing_find(&all, b->loaded) == NULL;
+
+    buf_fini(&ignored);
+    mem_free(all.items);
+    return gone;
+}
+
 static int download(struct remote_store *store, const struct piece_transfer *t, struct buf *why)
 {
-    int err = transfer(bucket_of(store), t, false, why);
+    struct bucket *b = bucket_of(store);
+    int err = transfer(b, t, false, why);
 
-    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    if (err != ERR_NOT_FOUND)
+        return err;
+    if (b->writes || !loaded_backup_is_gone(b))
+        return ERR_CORRUPT;
+    buf_clear(why);
+    buf_printf(
+        why,
+        "the backup %s was deleted while it was read; only a reader that may write to %s/locks/ delays that",
+        b->loaded, b->url);
+    return ERR_AGAIN;
 }
 
 /* ---- manifests ---- */
 
-static int read_manifest(struct bucket *b, const struct object *o, struct buf *why, struct manifest *ret)
+static int read_manifest(struct bucket *b, const struct listed_object *o, struct buf *why,
+                         struct manifest *ret)
 {
     struct buf bytes = {0};
-    char key[KEY_BYTES];
+    char key[BUCKET_KEY_BYTES];
     int err;
 
     *ret = (struct manifest){0};
@@ -272,8 +177,8 @@ static int read_manifest(struct bucket *b, const struct object *o, struct buf *w
 static int load(struct remote_store *store, struct buf *why, struct manifest *ret)
 {
     struct bucket *b = bucket_of(store);
-    struct objects all = {0};
-    int err = list(b, MANIFESTS, &all, why);
+    struct bucket_listing all = {0};
+    int err = list_manifests(b, &all, why);
 
     *ret = (struct manifest){0};
     while (b->selected != NULL && all.count != 0 && strcmp(all.items[all.count - 1].name, b->selected) != 0)
@@ -284,13 +189,17 @@ static int load(struct remote_store *store, struct buf *why, struct manifest *re
         err = ERR_NOT_FOUND;
     } else if (err == 0) {
         err = read_manifest(b, &all.items[--all.count], why, ret);
+        memcpy(b->loaded, all.items[all.count].name, sizeof(b->loaded));
+        if (err == ERR_NOT_FOUND && !b->writes && loaded_backup_is_gone(b))
+            err = ERR_AGAIN;
     }
-    while (err == ERR_CORRUPT && b->lock[0] != '\0' &&
+    while (err == ERR_CORRUPT && b->writes &&
            all.count != 0) { /* a new backup builds on the last valid one */
         manifest_fini(ret);
         buf_clear(why);
         err = read_manifest(b, &all.items[--all.count], why, ret);
     }
+    ret->location = b->url;
     mem_free(all.items);
     return err;
 }
@@ -299,7 +208,7 @@ static int load(struct remote_store *store, struct buf *why, struct manifest *re
 static int check_pieces(struct bucket *b, const struct manifest *m, struct buf *why)
 {
     struct buf names = {0};
-    int err = check_locks(b, PRUNE_LOCK, why);
+    int err = bucket_lock_acquire(b->lock, LOCK_PRUNE, why);
     size_t stored;
 
     if (err == 0)
@@ -316,16 +225,15 @@ static int check_pieces(struct bucket *b, const struct manifest *m, struct buf *
 
 static int write_manifest(struct bucket *b, const struct manifest *m, struct buf *why)
 {
-    struct objects all = {0};
+    struct bucket_listing all = {0};
     struct buf bytes = {0};
-    char key[KEY_BYTES], time[32];
-    int err = list(b, MANIFESTS, &all, why);
-    unsigned long last = all.count == 0 ? 0 : strtoul(all.items[all.count - 1].name, NULL, 10);
+    char key[BUCKET_KEY_BYTES], time[32];
+    int err = list_manifests(b, &all, why);
     struct tm utc = {0};
 
     (void)gmtime_r(&(time_t){m->time_ms / 1000}, &utc);
     CHECK(strftime(time, sizeof(time), "%Y%m%dT%H%M%SZ", &utc) != 0);
-    snprintf(key, sizeof(key), MANIFESTS "%0*lu-%s", SEQUENCE_DIGITS, last + 1, time);
+    snprintf(key, sizeof(key), MANIFESTS "%0*lu-%s", SEQUENCE_DIGITS, next_sequence(&all), time);
     manifest_encode(m, false, &bytes);
     if (err == 0)
         err = s3_put(b->s3, key, buf_slice(&bytes), why);
@@ -336,18 +244,50 @@ static int write_manifest(struct bucket *b, const struct manifest *m, struct buf
 
 /* ---- pruning ---- */
 
+static int recall_first_keep(struct bucket *b, uint32_t *ret, struct buf *why)
+{
+    struct buf text = {0};
+    int err = s3_get(b->s3, KEEP, 0, KEEP_DIGITS, &text, why);
+
+    *ret = err == ERR_NOT_FOUND ? KEEP_DEFAULT : (uint32_t)strtoul(s3_text(&text), NULL, 10);
+    buf_fini(&text);
+    return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+static uint32_t last_keep(const struct bucket_listing *changes)
+{
+    return (uint32_t)strtoul(changes->items[changes->count - 1].name + SEQUENCE_DIGITS + 1, NULL, 10);
+}
+
+static int store_keep(struct bucket *b, const struct bucket_listing *changes, struct buf *why)
+{
+    char text[KEEP_DIGITS + 1], key[BUCKET_KEY_BYTES];
+    int err;
+
+    snprintf(text, sizeof(text), "%0*u", KEEP_DIGITS, b->keep);
+    if (changes->count != 0 && last_keep(changes) == b->keep)
+        return 0;
+    if (changes->count == 0 && (err = s3_put_or_keep(b->s3, KEEP, slice_str(text), why)) != ERR_ACCESS)
+        return err;
+    buf_clear(why);
+    snprintf(key, sizeof(key), KEEP_CHANGES "%0*lu-%s", SEQUENCE_DIGITS, next_sequence(changes), text);
+    return s3_put_or_keep(b->s3, key, slice_str(text), why);
+}
+
 /* A manual backup must not shorten the history that a scheduled one keeps. */
 static int store_or_recall_keep(struct bucket *b, struct buf *why)
 {
-    struct buf text = {0};
-    int err;
+    struct bucket_listing changes = {0};
+    int err = bucket_list(b->s3, KEEP_CHANGES, "99999999-9999999999", &changes, why);
 
-    buf_printf(&text, "%0*u", KEEP_DIGITS, b->keep);
-    err = b->keep != 0 ? s3_put(b->s3, KEEP, buf_slice(&text), why)
-                       : s3_get(b->s3, KEEP, 0, KEEP_DIGITS, &text, why);
-    b->keep = err == ERR_NOT_FOUND ? KEEP_DEFAULT : (uint32_t)strtoul(s3_text(&text), NULL, 10);
-    buf_fini(&text);
-    if (err != 0 && err != ERR_NOT_FOUND)
+    if (err == 0 && b->keep != 0)
+        err = store_keep(b, &changes, why);
+    else if (err == 0 && changes.count != 0)
+        b->keep = last_keep(&changes);
+    else if (err == 0)
+        err = recall_first_keep(b, &b->keep, why);
+    mem_free(changes.items);
+    if (err != 0)
         return err;
     buf_clear(why);
     if (b->keep == 0)
@@ -355,33 +295,58 @@ static int store_or_recall_keep(struct bucket *b, struct buf *why)
     return b->keep == 0 ? ERR_CORRUPT : 0;
 }
 
-static int delete_old_manifests(struct bucket *b, struct buf *why)
-{
-    struct objects all = {0};
-    int err = store_or_recall_keep(b, why);
+/* The deletions that the bucket has refused. Each object has its own retention, so pruning continues after one. */
+struct refusals {
+    size_t count;
+    struct buf last;
+};
 
-    if (err == 0)
-        err = list(b, MANIFESTS, &all, why);
-    for (size_t i = 0; i + b->keep < all.count && err == 0; i++) {
-        fprintf(stderr, "gomsgctl: deleting the backup %s, to keep %u\n", all.items[i].name, b->keep);
-        err = delete_object(b, MANIFESTS, &all.items[i], why);
+static int tolerate_refusal(int err, struct refusals *r, struct buf *why)
+{
+    if (err != ERR_ACCESS)
+        return err;
+    r->count++;
+    buf_clear(&r->last);
+    buf_put_slice(&r->last, buf_slice(why));
+    buf_clear(why);
+    return 0;
+}
+
+/* A corrupt manifest no longer names its claim, which stays until it is released by hand. */
+static int delete_manifest(struct bucket *b, const struct listed_object *o, struct buf *why)
+{
+    struct manifest m;
+    int loaded = read_manifest(b, o, why, &m), err = loaded;
+
+    if (loaded == 0 || loaded == ERR_CORRUPT || loaded == ERR_LEVEL || loaded == ERR_NOT_FOUND) {
+        buf_clear(why);
+        err = bucket_delete(b->s3, MANIFESTS, o, why);
     }
+    if (err == 0)
+        fprintf(stderr, "gomsgctl: deleted the backup %s, to keep %u\n", o->name, b->keep);
+    if (err == 0 && loaded == 0)
+        b->deleted(b->deleted_arg, &m);
+    manifest_fini(&m);
+    return err;
+}
+
+static int delete_old_manifests(struct bucket *b, struct refusals *refused, struct buf *why)
+{
+    struct bucket_listing all = {0};
+    int err = list_manifests(b, &all, why);
+
+    if (err == 0 && all.count > b->keep)
+        err = bucket_lock_acquire(b->lock, LOCK_READ, why);
+    for (size_t i = 0; i + b->keep < all.count && err == 0; i++)
+        err = tolerate_refusal(delete_manifest(b, &all.items[i], why), refused, why);
     mem_free(all.items);
     return err;
 }
 
-static int keep_prune_lock(struct bucket *b, struct buf *why)
+static int find_used_pieces(struct bucket *b, struct buf *names, struct map *tokens, struct buf *why)
 {
-    if (clock_boot_us() - b->locked_us < LOCK_EXPIRY_S * UINT64_C(1000000) / 2)
-        return renew_lock(b, why);
-    buf_put_str(why, "the lock may have expired");
-    return ERR_TIMEOUT;
-}
-
-static int find_used_pieces(struct bucket *b, struct buf *names, struct buf *why)
-{
-    struct objects all = {0};
-    int err = list(b, MANIFESTS, &all, why);
+    struct bucket_listing all = {0};
+    int err = list_manifests(b, &all, why);
 
     for (size_t i = 0; i < all.count && err == 0; i++) {
         struct manifest m;
@@ -389,7 +354,9 @@ static int find_used_pieces(struct bucket *b, struct buf *names, struct buf *why
         err = read_manifest(b, &all.items[i], why, &m);
         if (err == 0) {
             piece_names_add(names, &m);
-            err = keep_prune_lock(b, why);
+            if (backup_has_own_records(&m))
+                (void)map_insert(tokens, backup_remote_of(&m).token, sizeof(struct map_slot));
+            err = bucket_lock_verify(b->lock, why);
         }
         manifest_fini(&m);
     }
@@ -397,39 +364,65 @@ static int find_used_pieces(struct bucket *b, struct buf *names, struct buf *why
     return err;
 }
 
-static int delete_unused_pieces(struct bucket *b, struct buf *why)
+/* A reader writes its lock before it reads a manifest. If it has found one that is gone by now, its lock is seen
+ * here. So a reader never has to wait. */
+static int delete_unused_pieces(struct bucket *b, struct refusals *refused, struct buf *why)
 {
-    struct objects parts = {0};
+    struct bucket_listing parts = {0};
     struct buf used = {0};
-    int err = lock(b, PRUNE_LOCK, UPLOAD_LOCK, why);
+    struct map tokens = {0};
+    int err = lock(b, LOCK_PRUNE, LOCK_UPLOAD | LOCK_READ, why);
 
     if (err == 0)
-        err = find_used_pieces(b, &used, why);
+        err = find_used_pieces(b, &used, &tokens, why);
     if (err == 0)
-        err = list(b, PIECES, &parts, why);
+        err = bucket_list(b->s3, PIECES, NULL, &parts, why);
     for (size_t i = 0; i < parts.count && err == 0; i++) {
         char name[PIECE_NAME_SIZE];
         uint64_t bytes;
 
-        err = keep_prune_lock(b, why);
+        err = bucket_lock_verify(b->lock, why);
         if (err == 0 && piece_of(&parts.items[i], name, &bytes) && !piece_names_contain(&used, name))
-            err = delete_object(b, PIECES, &parts.items[i], why);
+            err = tolerate_refusal(bucket_delete(b->s3, PIECES, &parts.items[i], why), refused, why);
     }
+    if (err == 0 && b->pruned != NULL)
+        err = tolerate_refusal(b->pruned(b->pruned_arg, &tokens, why), refused, why);
+    map_fini(&tokens);
     buf_fini(&used);
     mem_free(parts.items);
     return err;
 }
 
-static int commit(struct remote_store *store, const struct manifest *m, struct buf *why)
+/* What is left is deleted after a later backup. */
+static void prune(struct bucket *b)
+{
+    struct refusals refused = {0};
+    struct buf why = {0};
+
+    if (store_or_recall_keep(b, &why) != 0 || delete_old_manifests(b, &refused, &why) != 0 ||
+        delete_unused_pieces(b, &refused, &why) != 0)
+        fprintf(stderr, "gomsgctl: the backup is complete, but old data was not deleted: %s\n",
+                s3_text(&why));
+    if (refused.count != 0)
+        fprintf(stderr,
+                "gomsgctl: the bucket refused to delete %zu old objects; the next backup tries again: %s\n",
+                refused.count, s3_text(&refused.last));
+    buf_fini(&refused.last);
+    buf_fini(&why);
+}
+
+static int commit(struct remote_store *store, const struct manifest *m, backup_deleted_fn *fn, void *arg,
+                  struct buf *why)
 {
     struct bucket *b = bucket_of(store);
     int err = check_pieces(b, m, why);
 
+    b->deleted = fn;
+    b->deleted_arg = arg;
     if (err == 0)
         err = write_manifest(b, m, why);
-    if (err == 0 && (delete_old_manifests(b, why) != 0 || delete_unused_pieces(b, why) != 0))
-        fprintf(stderr, "gomsgctl: the backup is complete, but old data was not deleted: %.*s\n",
-                (int)why->len, (const char *)why->data);
+    if (err == 0)
+        prune(b);
     return err;
 }
 
@@ -441,19 +434,21 @@ bool backup_is_in_bucket(const char *location)
 }
 
 /* Only these variables are read, because others with the server's prefix may be meant for gomsgctl. */
-static int load_options(struct buf *why, struct config **ret)
+static int load_options(bool is_destination, struct buf *why, struct config **ret)
 {
     static const char *const names[] = {"REGION", "ENDPOINT",   "PATH_STYLE", "CREDENTIALS_FILE",
-                                        "CA",     "ENCRYPTION", "TIMEOUT"};
+                                        "CA",     "ENCRYPTION", "TIMEOUT",    "DELETION_GRACE"};
     char *flags[ARRAY_LEN(names)];
     int count = 0, err;
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        char variable[NAME_BYTES];
+        char variable[BUCKET_NAME_BYTES];
         const char *value;
 
+        snprintf(variable, sizeof(variable), "GOMSG_S3_DESTINATION_%s", names[i]);
+        value = is_destination ? getenv(variable) : NULL;
         snprintf(variable, sizeof(variable), "GOMSG_S3_%s", names[i]);
-        value = getenv(variable);
+        value = value != NULL ? value : getenv(variable);
         if (value == NULL || value[0] == '\0')
             continue;
         flags[count] = mem_printf("--s3.%s=%s", names[i], value);
@@ -466,28 +461,67 @@ static int load_options(struct buf *why, struct config **ret)
     return err;
 }
 
+static int open_client(bool is_destination, const char *name, const char *prefix, struct buf *why,
+                       struct s3 **ret, uint32_t *ret_grace_s)
+{
+    struct config *config = NULL;
+    int err = load_options(is_destination, why, &config);
+
+    if (err == 0) {
+        *ret_grace_s = (uint32_t)(config->s3_deletion_grace_ms / 1000);
+        err = s3_open(config, name, prefix, why, ret);
+    }
+    config_free(config);
+    return err;
+}
+
+int bucket_open_client(const char *name, const char *prefix, struct buf *why, struct s3 **ret)
+{
+    return open_client(false, name, prefix, why, ret, &(uint32_t){0});
+}
+
+void bucket_of_copied_records(const char *url, char **ret_name, char **ret_prefix)
+{
+    struct slice path = slice_str(url + strlen(SCHEME));
+
+    *ret_name = mem_strdup_slice(slice_cut(&path, '/'));
+    while (path.len != 0 && path.data[path.len - 1] == '/')
+        path.len--;
+    *ret_prefix = mem_printf("%.*s%s" BACKUP_OWN_PREFIX, (int)path.len, (const char *)path.data,
+                             path.len != 0 ? "/" : "");
+}
+
+int bucket_open_copied_records(const char *url, struct buf *why, struct s3 **ret, uint32_t *ret_grace_s)
+{
+    char *name, *prefix;
+    int err;
+
+    bucket_of_copied_records(url, &name, &prefix);
+    err = open_client(true, name, prefix, why, ret, ret_grace_s);
+    mem_free(name);
+    mem_free(prefix);
+    return err;
+}
+
 static void close_bucket(struct remote_store *store)
 {
     struct bucket *b = bucket_of(store);
 
-    unlock(b);
+    bucket_lock_free(b->lock);
     s3_close(b->s3);
     mem_free(b);
 }
 
 /* *ret must be closed even after an error. */
-static int open_bucket(const char *url, struct buf *why, struct bucket **ret)
+static int open_bucket(const char *url, bool is_destination, struct buf *why, struct bucket **ret)
 {
     const char *path = url + strlen(SCHEME);
     char *name = mem_strdup_slice(slice_of(path, strcspn(path, "/")));
-    struct config *config = NULL;
-    int err = load_options(why, &config);
+    int err;
 
     *ret = mem_alloc(sizeof(**ret));
     **ret = (struct bucket){.store = {load, list_pieces, download, upload, commit, close_bucket}, .url = url};
-    if (err == 0)
-        err = s3_open(config, name, path + strlen(name), why, &(*ret)->s3);
-    config_free(config);
+    err = open_client(is_destination, name, path + strlen(name), why, &(*ret)->s3, &(uint32_t){0});
     mem_free(name);
     return err;
 }
@@ -501,36 +535,65 @@ static int finish_opening(struct bucket *b, int err, struct backup_folder **ret)
     return err;
 }
 
+static int open_for_writing(const char *url, uint32_t keep, bucket_pruned_fn *fn, void *arg, struct buf *why,
+                            struct backup_folder **ret)
+{
+    struct bucket_listing manifests = {0};
+    struct bucket *b;
+    int err = open_bucket(url, fn != NULL, why, &b);
+
+    b->pruned = fn;
+    b->pruned_arg = arg;
+    b->keep = keep;
+    b->writes = true;
+    if (err == 0) /* some services create a misspelled bucket on PUT */
+        err = list_manifests(b, &manifests, why);
+    mem_free(manifests.items);
+    return finish_opening(b, err != 0 ? err : lock(b, LOCK_UPLOAD, LOCK_PRUNE, why), ret);
+}
+
 int bucket_open_for_backup(const char *url, uint32_t keep, struct buf *why, struct backup_folder **ret)
 {
-    struct objects manifests = {0};
-    struct bucket *b;
-    int err = open_bucket(url, why, &b);
+    return open_for_writing(url, keep, NULL, NULL, why, ret);
+}
 
-    b->keep = keep;
-    if (err == 0) /* some services create a misspelled bucket on PUT */
-        err = list(b, MANIFESTS, &manifests, why);
+int bucket_open_for_copy(const char *url, uint32_t keep, bucket_pruned_fn *fn, void *arg, struct buf *why,
+                         struct backup_folder **ret)
+{
+    return open_for_writing(url, keep, fn, arg, why, ret);
+}
+
+/* Reading must also work with read-only credentials, and while the service fails writes. */
+static int lock_for_reading(struct bucket *b, struct buf *why)
+{
+    struct bucket_listing manifests = {0};
+    int err = list_manifests(b, &manifests, why);
+
+    if (err == 0 && manifests.count != 0 && lock(b, LOCK_READ, 0, why) != 0) {
+        fprintf(stderr, "gomsgctl: reading without a lock: %s\n", s3_text(why));
+        buf_clear(why);
+    }
     mem_free(manifests.items);
-    return finish_opening(b, err != 0 ? err : lock(b, UPLOAD_LOCK, PRUNE_LOCK, why), ret);
+    return err;
 }
 
 int bucket_open_for_reading(const char *url, const char *name, struct buf *why, struct backup_folder **ret)
 {
     struct bucket *b;
-    int err = open_bucket(url, why, &b);
+    int err = open_bucket(url, false, why, &b);
 
     b->selected = name;
-    return finish_opening(b, err, ret);
+    return finish_opening(b, err != 0 ? err : lock_for_reading(b, why), ret);
 }
 
 int bucket_each_backup(const char *url, bucket_backup_fn *fn, void *arg, struct buf *why)
 {
-    struct objects all = {0};
+    struct bucket_listing all = {0};
     struct bucket *b;
-    int err = open_bucket(url, why, &b);
+    int err = open_bucket(url, false, why, &b);
 
     if (err == 0)
-        err = list(b, MANIFESTS, &all, why);
+        err = list_manifests(b, &all, why);
     for (size_t i = 0; i < all.count && err == 0; i++) {
         struct manifest m;
 

@@ -7,9 +7,11 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/backup/offline_topics.h"
 #include "cluster/backup/protocol.h"
+#include "cluster/backup/remote_records.h"
 #include "ctl/client/admin_client.h"
 
 enum { NODES_MAX = 1024, TOUCH_US = BACKUP_IDLE_MS * 1000 / 6 };
@@ -419,6 +421,73 @@ void backup_nodes_check(struct backup_nodes *n, const struct backup_log *l, cons
                    p->role == PIECE_STATE ? "the server log" : "gomsgctl doctor");
     else
         buf_printf(why, "; the source is node %u", node->id);
+}
+
+/* ---- remote records ---- */
+
+static int list_objects(struct node *node, struct slice entries, struct buf *rows, struct buf *why)
+{
+    struct reader r = reader_of(entries);
+    struct claim_entry e;
+    int err = 0;
+
+    for (const uint8_t *at = r.p; err == 0 && claim_next_entry(&r, &e); at = r.p) {
+        struct slice response;
+
+        redisAppendCommand(node->c, "GOMSG backup objects %b", at, (size_t)(r.p - at));
+        err = receive(node, why, &response);
+        if (err == 0)
+            buf_put_lslice(rows, response);
+    }
+    return err;
+}
+
+int backup_nodes_claim(struct backup_nodes *n, struct manifest *m, uint64_t fixed_us, struct buf *why)
+{
+    struct buf entries = {0};
+    struct slice response;
+    int err = m->level >= TIER_CLAIMS_LEVEL ? backup_remote_entries(m, &entries, why) : 0;
+
+    if (err == 0 && entries.len != 0) {
+        redisAppendCommand(n->nodes->c, "GOMSG backup claim %llu %b",
+                           (unsigned long long)(clock_boot_us() - fixed_us) / 1000, entries.data,
+                           entries.len);
+        err = receive(n->nodes, why, &response);
+        if (err == 0)
+            buf_put_slice(&m->remote, response);
+    }
+    if (err == 0)
+        err = list_objects(n->nodes, buf_slice(&entries), &m->remote, why);
+    if (err != 0)
+        backup_release_claim(n->options, m);
+    if (err != 0)
+        buf_clear(&m->remote);
+    buf_fini(&entries);
+    return err;
+}
+
+void backup_release_claim(const struct ctl_options *o, const struct manifest *m)
+{
+    unsigned long long token = backup_remote_of(m).token;
+    struct backup_nodes *n;
+    struct slice response;
+    struct buf why = {0};
+
+    if (token == 0)
+        return;
+    n = mem_zalloc(sizeof(*n));
+    n->options = o;
+    if (connect_to(n, &n->nodes[n->count++], &why) == 0) {
+        redisAppendCommand(n->nodes->c, "GOMSG backup release %llu", token);
+        (void)receive(n->nodes, &why, &response);
+    }
+    if (why.len != 0)
+        fprintf(
+            stderr,
+            "gomsgctl: an unused claim stays in the bucket; run gomsgctl tier release backup-%016llx: %.*s\n",
+            token, (int)why.len, (const char *)why.data);
+    backup_nodes_free(n);
+    buf_fini(&why);
 }
 
 /* Ignores errors: a failed node matters only if more must be read from it. */

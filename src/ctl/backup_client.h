@@ -28,6 +28,12 @@ void backup_nodes_check(struct backup_nodes *n, const struct backup_log *l, cons
 /* Call often, so that no node releases the backup point while others are being read. */
 void backup_nodes_keepalive(struct backup_nodes *n);
 
+/* Claims the remote records of a backup point, which was fixed at `fixed_us` of clock_boot_us, and fills in
+ * m->remote. ERR_AGAIN: another backup point may succeed. */
+int backup_nodes_claim(struct backup_nodes *n, struct manifest *m, uint64_t fixed_us, struct buf *why);
+/* Ends the claim of a backup that no longer exists. Prints a warning if that fails. */
+void backup_release_claim(const struct ctl_options *o, const struct manifest *m);
+
 /* For the metric of the last backup. */
 void backup_report_completion(const struct ctl_options *o);
 

@@ -37,6 +37,7 @@
 #include "ctl/reassignments.h"
 #include "ctl/migrate/rabbitmq/rabbitmq_migrate.h"
 #include "ctl/render.h"
+#include "ctl/selective_restore/selective_restore.h"
 #include "ctl/json_output_schema.h"
 #include "ctl/topic_to_keys_wait.h"
 #include "ctl/argument_warnings.h"
@@ -308,6 +309,8 @@ static int run_verb(struct call *c)
         return backup_main(o, c->line->argc - 1, c->line->argv + 1);
     if (is(v, "backup verify"))
         return backup_verify_main(o, c->line->argc - 2, c->line->argv + 2);
+    if (is(v, "backup copy"))
+        return backup_copy_main(o, c->line->argc - 2, c->line->argv + 2);
     if (is(v, "backup list"))
         return backup_list_main(o, arguments[0]);
     if (is(v, "restore"))
@@ -395,6 +398,12 @@ static int run(const struct ctl_line *l)
         code = live_migrate_main(l, c.verb);
     else if (is(c.verb, "import rabbitmq") || is(c.verb, "export rabbitmq"))
         code = rabbit_main(l, c.verb);
+    else if (is(c.verb, "topic restore"))
+        code = topic_restore_main(l, c.verb);
+    else if (is(c.verb, "keys restore"))
+        code = keys_restore_main(l, c.verb);
+    else if (is(c.verb, "queue restore"))
+        code = queue_restore_main(l, c.verb);
     else if (is(c.verb, "config convert"))
         code = convert_main(l, c.verb);
     else if (verb_in_group(c.verb, "bench"))

@@ -41,10 +41,15 @@ gomsgctl_CFLAGS = $(AM_CFLAGS) $(CURL_CFLAGS) $(HIREDIS_CFLAGS) $(JANSSON_CFLAGS
 completion_object = %D%/gomsgctl-shell_completion.$(OBJEXT)
 $(completion_object): export CCACHE_DISABLE = 1
 %D%/gomsgctl-shell_completion.$(OBJEXT): conf/completion/gomsgctl conf/completion/_gomsgctl conf/completion/gomsgctl.fish
-gomsgctl_LDADD = libversion.a libamqp.a libkafka.a libs3.a libsasl.a libmetrics.a libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(EXPAT_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
+gomsgctl_LDADD = libversion.a libamqp.a libkafka.a libbackup.a libbucket.a libs3.a libsasl.a libmetrics.a libtopology.a libraft.a libpartition.a libstream.a libqueue.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(EXPAT_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
 	$(SNAPPY_LIBS) $(YAML_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
 gomsgctl_SOURCES += %D%/migrate/redis/source_scan.c %D%/migrate/redis/source_scan.h
 gomsgctl_SOURCES += %D%/migrate/redis/index_copy.c %D%/migrate/redis/index_copy.h
 gomsgctl_SOURCES += %D%/migrate/redis/index_definition.c %D%/migrate/redis/index_definition.h
 gomsgctl_SOURCES += %D%/migrate/redis/module_data.c %D%/migrate/redis/module_data.h
-gomsgctl_SOURCES += %D%/backup_bucket.c %D%/backup_bucket.h
+gomsgctl_SOURCES += %D%/backup_bucket.c %D%/backup_bucket.h %D%/backup_copy.c %D%/backup_remote.c %D%/backup_remote.h
+gomsgctl_SOURCES += %D%/backup_report.c %D%/backup_report.h %D%/restore.c %D%/restore_part.c %D%/restore_part.h
+gomsgctl_SOURCES += %D%/selective_restore/backup_reader.c %D%/selective_restore/backup_reader.h \
+	%D%/selective_restore/keys_restore.c %D%/selective_restore/queue_restore.c %D%/selective_restore/selective_restore.h \
+	%D%/selective_restore/topic_restore.c %D%/selective_restore/topic_restore.h \
+	%D%/selective_restore/topic_source.c %D%/selective_restore/topic_source.h

@@ -51,6 +51,21 @@ static int write_file(const char *file, const char *text)
     return out != NULL && fclose(out) == 0 && written ? EXIT_DONE : print_errno(file);
 }
 
+/* The member precedes the lists, which can be too large to parse here. */
+static void warn_of_omitted_users(const char *definitions)
+{
+    static const char member[] = ",\"omitted_users\":";
+    const char *at = memmem(definitions, strcspn(definitions, "\n"), member, strlen(member));
+    json_t *names = at == NULL ? NULL : json_loads(at + strlen(member), JSON_DISABLE_EOF_CHECK, NULL);
+
+    for (size_t i = 0; i < json_array_size(names); i++)
+        fprintf(stderr,
+                "gomsgctl: omitted the user %s: definitions cannot express that it is disabled or has deny "
+                "rules\n",
+                json_string_value(json_array_get(names, i)));
+    json_decref(names);
+}
+
 static int export_to(const struct ctl_options *o, int argc, char **argv)
 {
     char *words[] = {argv[0], argv[1], argc > 3 ? argv[3] : NULL};
@@ -59,6 +74,7 @@ static int export_to(const struct ctl_options *o, int argc, char **argv)
     const char *definitions = json_string_value(json_object_get(reply, "text"));
 
     if (definitions != NULL) {
+        warn_of_omitted_users(definitions);
         code = write_file(argv[2], definitions);
     } else if (reply != NULL) {
         fprintf(stderr, "gomsgctl: the server's response contains no definitions\n");

@@ -73,15 +73,20 @@ static bool read_option(const struct ctl_line *l, const struct verb *v, const st
 bool flags_read(const struct ctl_line *l, const struct verb *v, int words, const struct flag *flags,
                 const char **argument)
 {
+    return flags_read_arguments(l, v, words, flags, argument, argument != NULL);
+}
+
+bool flags_read_arguments(const struct ctl_line *l, const struct verb *v, int words, const struct flag *flags,
+                          const char **arguments, int most)
+{
     for (int i = 0; i < l->argc; i++) {
         if (i < l->literal && strncmp(l->argv[i], "--", 2) == 0) {
             if (!read_option(l, v, flags, &i))
                 return false;
         } else if (words > 0) {
             words--;
-        } else if (argument != NULL) {
-            *argument = l->argv[i];
-            argument = NULL;
+        } else if (most-- > 0) {
+            *arguments++ = l->argv[i];
         } else {
             (void)help_usage(v);
             return false;

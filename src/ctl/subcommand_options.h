@@ -18,5 +18,8 @@ struct flag {
  * unless that is NULL. Returns false after printing a usage error. */
 bool flags_read(const struct ctl_line *l, const struct verb *v, int words, const struct flag *flags,
                 const char **argument);
+/* The same for up to `most` positional arguments. */
+bool flags_read_arguments(const struct ctl_line *l, const struct verb *v, int words, const struct flag *flags,
+                          const char **arguments, int most);
 
 #endif

@@ -116,7 +116,7 @@ bool verb_has_option(const struct verb *v, const char *option)
     size_t len = strlen(option);
 
     for (const char *at = options; (at = strstr(at, option)) != NULL; at += len) {
-        if ((at == options || strchr(" [", at[-1]) != NULL) && strchr(" ]", at[len]) != NULL)
+        if ((at == options || strchr(" [", at[-1]) != NULL) && strchr(" ]:", at[len]) != NULL)
             return true;
     }
     return false;

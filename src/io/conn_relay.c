@@ -57,3 +57,13 @@ void conn_end_output(struct conn *c)
     conn_impl(c)->output_ending = true;
     output_mark_dirty(conn_impl(c));
 }
+
+void conn_reset_on_close(struct conn *conn)
+{
+    const struct linger at_once = {.l_onoff = 1, .l_linger = 0};
+    struct conn_impl *c = conn_impl(conn);
+
+    (void)setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once));
+    if (c->tls != NULL)
+        tls_omit_end(c);
+}

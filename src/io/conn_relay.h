@@ -34,5 +34,7 @@ void conn_end_output(struct conn *c);
 /* Counts a client's socket that no listener counts against sockets_max. False if none is left. Any thread. */
 bool workers_acquire_socket(struct workers *ws);
 void workers_release_socket(struct workers *ws);
+/* Makes the close of the socket send a reset, and no close_notify before it. */
+void conn_reset_on_close(struct conn *c);
 
 #endif

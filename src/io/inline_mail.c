@@ -73,18 +73,18 @@ static bool has_much_mail(struct worker *w)
     return m != NULL;
 }
 
-/* Under the loop's lock. Returns whether the worker may go on sleeping. */
-static bool deliver_locked(struct worker *host, struct worker *w)
+/* Under the loop's lock. Marks the receivers of its mail. Returns whether the worker may go on sleeping. */
+static bool deliver_locked(struct worker *w, uint64_t *marks, bool *any_marked)
 {
     if (!takes_part(w) || worker_has_local_work(w) || has_much_mail(w))
         return false;
     w->watchers_changed = false;
     worker_run_inline(w);
     for (unsigned i = 0; i < ARRAY_LEN(w->wake); i++) {
-        host->wake[i] |= w->wake[i];
+        marks[i] |= w->wake[i];
         w->wake[i] = 0;
     }
-    host->wakes |= w->wakes;
+    *any_marked |= w->wakes;
     w->wakes = false;
     return !w->watchers_changed && !worker_has_local_work(w) && list_empty(&w->nap.lull) &&
            atomic_load(&w->mailbox) == 0;
@@ -100,7 +100,7 @@ static bool try_deliver(struct worker *host, struct worker *to)
         return false;
     if (!futex_lock_try(&to->loop_lock))
         return false;
-    done = deliver_locked(host, to);
+    done = deliver_locked(to, host->wake, &host->wakes);
     futex_lock_release(&to->loop_lock);
     return done;
 }
@@ -124,4 +124,64 @@ void inline_mail_deliver_or_wake(struct worker *w)
 {
     for (unsigned i = 0; w->wakes; i++)
         notify_marked(w, i < PASSES_MAX && w->inline_timing != INLINE_NEVER);
+}
+
+/* ---- threads that are no workers ---- */
+
+static _Thread_local struct {
+    bool collects, any_marked;
+    struct workers *set;
+    uint64_t marks[WORKERS_ALL / 64];
+} guest;
+
+void inline_mail_collect(void)
+{
+    CHECK(worker_current() == NULL && !guest.collects);
+    guest.collects = true;
+}
+
+bool inline_mail_is_collected(struct worker *to)
+{
+    if (!guest.collects || (guest.any_marked && guest.set != to->set))
+        return false;
+    guest.set = to->set;
+    guest.marks[to->index / 64] |= 1ull << (to->index % 64);
+    guest.any_marked = true;
+    return true;
+}
+
+/* The counter is odd meanwhile, which protects the views. It then returns, because no input was read. */
+static bool try_deliver_as_guest(struct worker *to)
+{
+    bool done;
+
+    if (!to->allows_inline || !has_only_inline_mail(atomic_load(&to->mailbox)) ||
+        !futex_lock_try(&to->loop_lock))
+        return false;
+    CHECK(atomic_fetch_add(&to->quiescent, 1) % 2 == 0);
+    done = deliver_locked(to, guest.marks, &guest.any_marked);
+    atomic_fetch_sub_explicit(&to->quiescent, 1, memory_order_release);
+    futex_lock_release(&to->loop_lock);
+    return done;
+}
+
+void inline_mail_dispatch(bool may_deliver)
+{
+    CHECK(guest.collects);
+    guest.collects = false;
+    for (unsigned pass = 0; guest.any_marked; pass++) {
+        guest.any_marked = false;
+        for (unsigned i = 0; i < guest.set->count; i++) {
+            struct worker *to = &guest.set->list[i];
+            uint64_t bit = 1ull << (i % 64);
+
+            if (!(guest.marks[i / 64] & bit))
+                continue;
+            guest.marks[i / 64] &= ~bit;
+            if (!may_deliver || pass >= PASSES_MAX || !try_deliver_as_guest(to)) {
+                ev_async_send(to->loop, &to->async);
+                nap_end(to);
+            }
+        }
+    }
 }

@@ -18,6 +18,12 @@ void worker_post_inline(struct worker *to, struct mail *m);
 enum inline_timing { INLINE_AFTER_OUTPUT, INLINE_BEFORE_OUTPUT, INLINE_NEVER };
 void worker_request_inline_timing(enum inline_timing timing); /* does nothing on other threads */
 
+/* For a thread that is no worker. After the first call, its inline mail wakes nobody. The second call delivers that
+ * mail on this thread where it may, and wakes the other receivers. It must hold no lock then, and no handler may
+ * wait for it. */
+void inline_mail_collect(void);
+void inline_mail_dispatch(bool may_deliver);
+
 /* Before workers_start. Only workers that allow it deliver each other's mail. */
 void worker_allow_inline_mail(struct worker *w);
 

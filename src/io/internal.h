@@ -272,9 +272,10 @@ static inline struct mail *mailbox_newest(uintptr_t mailbox)
 /* worker.c */
 void worker_deliver_mail(struct worker *w, uintptr_t mailbox);
 bool worker_has_local_work(const struct worker *w); /* other than mail */
-void worker_run_inline(struct worker *w);           /* from another worker, under loop_lock */
+void worker_run_inline(struct worker *w);           /* from another thread, under loop_lock */
 
 /* inline_mail.c */
+bool inline_mail_is_collected(struct worker *to); /* if so, the poster must not wake it */
 void inline_mail_drain(struct worker *w);
 void inline_mail_deliver_or_wake(struct worker *w); /* for each worker that `w` has posted to */
 
@@ -324,6 +325,7 @@ void tls_read_on(struct conn_impl *c); /* the read watcher was started: it will 
 void tls_run_unread(struct worker *w);
 bool tls_has_room_to_end(const struct conn_impl *c); /* false: the socket is full */
 void tls_say_end(struct conn_impl *c); /* close_notify, once */
+void tls_omit_end(struct conn_impl *c); /* makes tls_say_end send nothing */
 struct tls_conn *tls_detach(struct conn_impl *c); /* the session goes on with the socket */
 void tls_attach(struct conn_impl *c, struct tls_conn *t);
 void tls_conn_free(struct tls_conn *t); /* NULL is fine */
@@ -333,16 +335,22 @@ void tls_conn_free(struct tls_conn *t); /* NULL is fine */
  *
  * glibc's recv and send are cancellation points, which costs two atomic operations a call in a process with threads;
  * nobody here is ever cancelled. Sanitizers see the calls through glibc's names. */
-static inline ssize_t sock_read(struct conn_impl *c, void *data, size_t n, int flags)
+static inline ssize_t sock_read_plain(const struct conn_impl *c, void *data, size_t n, int flags)
 {
-    if (GM_UNLIKELY(c->tls != NULL))
-        return tls_read(c, data, n, flags == MSG_PEEK);
 #ifdef GM_SANITIZE
     return recv(c->fd, data, n, flags | MSG_DONTWAIT);
 #else
     return syscall(SYS_recvfrom, c->fd, data, n, flags | MSG_DONTWAIT, NULL, NULL);
 #endif
 }
+
+static inline ssize_t sock_read(struct conn_impl *c, void *data, size_t n, int flags)
+{
+    if (GM_UNLIKELY(c->tls != NULL))
+        return tls_read(c, data, n, flags == MSG_PEEK);
+    return sock_read_plain(c, data, n, flags);
+}
+
 /* The bytes of `count` pieces of memory, or, without any, of `iov_len` bytes of `file` from pos. `more`: others follow at once. */
 static inline ssize_t sock_write_plain(const struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more)
 {

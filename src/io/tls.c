@@ -21,7 +21,6 @@
 enum { FILE_MAX = 16 << 20, PEER_CHAIN_MAX = 32 << 10, CA_NAMES_MAX = 32 };
 
 #define CIPHERS_1_2 "ECDHE+AESGCM:ECDHE+CHACHA20"
-#define CIPHERS_1_3 "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
 /* A certificate that we present. All fields are owned. */
 struct own {
@@ -470,17 +469,18 @@ int tls_new(const struct tls_options *options, struct tls **ret, struct buf *why
     return err;
 }
 
-struct tls *tls_new_psk(const char *secret) NO_THREAD_SAFETY_ANALYSIS
+struct tls *tls_new_psk(bool kernel) NO_THREAD_SAFETY_ANALYSIS
 {
-    enum { HANDSHAKE_MS = 10000 };
+    enum { HANDSHAKE_MS = 10000, READ_AHEAD_BYTES = 128 << 10 };
     struct tls *tls = mem_zalloc(sizeof(*tls));
 
     tls->options.handshake_timeout_ms = HANDSHAKE_MS;
     mutex_init(&tls->lock);
     tls->set = mem_zalloc(sizeof(*tls->set));
     atomic_init(&tls->set->refs, 1);
-    tls->set->nodes = tls_psk_context(secret);
-    set_io_options(tls->set->nodes, false);
+    tls->set->nodes = tls_psk_context();
+    set_io_options(tls->set->nodes, kernel);
+    SSL_CTX_set_default_read_buffer_len(tls->set->nodes, READ_AHEAD_BYTES);
     return tls;
 }
 
@@ -512,7 +512,10 @@ bool tls_session_begin(struct tls_conn *t)
 {
     t->set = current_set(t->tls);
     t->ssl = SSL_new(t->use == TLS_FOR_CLIENTS ? t->set->clients : t->set->nodes);
-    return t->ssl != NULL && SSL_set_fd(t->ssl, t->conn->fd) == 1 && apply_listener_policy(t);
+    if (t->ssl == NULL)
+        return false;
+    tls_psk_begin(t);
+    return SSL_set_fd(t->ssl, t->conn->fd) == 1 && apply_listener_policy(t);
 }
 
 /* ---- monitoring ---- */

@@ -56,8 +56,14 @@ struct tls_options {
 int tls_new(const struct tls_options *options, struct tls **ret, struct buf *why);
 /* The same; on failure the old configuration stays in effect. */
 int tls_reload(struct tls *tls, struct buf *why);
-/* For TLS_FOR_NODES with a pre-shared key instead of certificates. `secret` is borrowed. No reloads. */
-struct tls *tls_new_psk(const char *secret);
+/* For nodes with a pre-shared key instead of certificates. No handshake succeeds until it has a secret. */
+struct tls *tls_new_psk(bool kernel);
+/* These replace the key for new connections. A link's secret is random. A node's secret may be weak, so its key
+ * takes milliseconds to derive; "" removes it. */
+void tls_set_link_secret(struct tls *tls, const char *secret);
+void tls_set_node_secret(struct tls *tls, const char *secret);
+/* Listeners for nodes also accept the keys that `other` (borrowed) accepts. Once, before the workers run. */
+void tls_accept_keys_of(struct tls *tls, struct tls *other);
 void tls_free(struct tls *tls); /* NULL is fine */
 
 struct tls_certificate {

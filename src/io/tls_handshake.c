@@ -97,6 +97,7 @@ static void succeed(struct conn_impl *c)
     tls_handshake_leave(t);
     t->established = true;
     t->kernel_sends = BIO_get_ktls_send(SSL_get_wbio(t->ssl));
+    tls_use_own_bio(t);
     atomic_fetch_add_explicit(SSL_session_reused(t->ssl) ? &t->tls->resumed : &t->tls->full, 1,
                               memory_order_relaxed);
     atomic_fetch_add_explicit(&t->tls->in_kernel, t->kernel_sends, memory_order_relaxed);

@@ -1,4 +1,4 @@
-/* Internals shared by tls.c, tls_handshake.c and tls_read_write.c, the only files that use OpenSSL's types. */
+/* Internals shared by the files tls*.c, the only ones that use OpenSSL's types. */
 #ifndef GM_IO_TLS_PRIVATE_H
 #define GM_IO_TLS_PRIVATE_H
 
@@ -8,6 +8,13 @@
 #include "io/internal.h"
 #include "io/tls.h"
 
+#define CIPHERS_1_3 "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+
+struct tls_key {
+    char identity[32]; /* empty: there is no key */
+    uint8_t bytes[32];
+};
+
 struct tls_set; /* the result of loading the files once */
 
 struct tls {
@@ -15,6 +22,8 @@ struct tls {
     struct principal_rules *principal_rules; /* owned */
     struct mutex lock;
     struct tls_set *set GUARDED_BY(lock); /* refcounted */
+    struct tls_key key GUARDED_BY(lock);  /* pre-shared */
+    struct tls *also_accepts;             /* borrowed; tls_accept_keys_of */
     _Atomic uint64_t full, resumed, failed, in_kernel;
     _Atomic bool stale;
 };
@@ -31,6 +40,8 @@ struct tls_conn {
     bool kernel_sends;     /* kTLS encrypts writes to the socket */
     bool read_waits;       /* reading is blocked on a write; the read watcher is off */
     bool write_begun;      /* a record is partially written */
+    bool more_follows;     /* another record follows the one that is being written */
+    bool socket_ended;     /* a read of the socket returned 0 */
     bool ended;            /* the peer sent EOF */
     int error;             /* the errno that broke the session; 0: none */
     char *failure;         /* owned; OpenSSL's error text, or NULL */
@@ -46,10 +57,13 @@ void tls_set_unref(struct tls_set *set); /* NULL is fine */
 const char *tls_last_error(void);
 
 /* tls_psk.c */
-SSL_CTX *tls_psk_context(const char *secret);
+SSL_CTX *tls_psk_context(void);
+void tls_psk_begin(struct tls_conn *t); /* for every new session */
 
 /* tls_read_write.c */
 struct tls_conn *tls_conn_new(struct tls *tls, enum tls_use use);
+/* After the handshake: replaces OpenSSL's socket BIO, unless kTLS needs it. */
+void tls_use_own_bio(struct tls_conn *t);
 /* Sets `error` and `failure` after a fatal OpenSSL error. */
 void tls_set_failure(struct tls_conn *t, int ssl_error);
 

@@ -80,6 +80,12 @@ void tls_say_end(struct conn_impl *c)
     tls_clear_errors();
 }
 
+void tls_omit_end(struct conn_impl *c)
+{
+    if (c->tls->ssl != NULL)
+        SSL_set_quiet_shutdown(c->tls->ssl, 1);
+}
+
 void tls_set_failure(struct tls_conn *t, int ssl_error)
 {
     long verdict = t->ssl == NULL ? X509_V_OK : SSL_get_verify_result(t->ssl);
@@ -96,6 +102,70 @@ void tls_set_failure(struct tls_conn *t, int ssl_error)
     mem_free(t->failure);
     t->failure = verdict == X509_V_OK ? mem_strdup(words)
                                       : mem_printf("%s: %s", words, X509_verify_cert_error_string(verdict));
+}
+
+/* ---- the socket ----
+ *
+ * OpenSSL's own BIO sends each record as a separate TCP segment, and uses read and write, which cost more than
+ * recv and send. */
+
+static BIO_METHOD *socket_method; /* never freed */
+
+static int finish_io(BIO *bio, ssize_t result, int direction)
+{
+    BIO_clear_retry_flags(bio);
+    if (result < 0 && (errno == EAGAIN || errno == EINTR))
+        BIO_set_flags(bio, direction | BIO_FLAGS_SHOULD_RETRY);
+    return (int)result;
+}
+
+static int socket_read(BIO *bio, char *to, int size)
+{
+    struct tls_conn *t = BIO_get_data(bio);
+    ssize_t n = sock_read_plain(t->conn, to, (size_t)size, 0);
+
+    t->socket_ended = n == 0;
+    return finish_io(bio, n, BIO_FLAGS_READ);
+}
+
+static int socket_write(BIO *bio, const char *from, int len)
+{
+    const struct tls_conn *t = BIO_get_data(bio);
+    struct iovec iov = {(void *)(uintptr_t)from, (size_t)len};
+
+    return finish_io(bio, sock_write_plain(t->conn, &iov, 1, -1, 0, t->more_follows), BIO_FLAGS_WRITE);
+}
+
+static long socket_control(BIO *bio, int command, long number, void *pointer)
+{
+    const struct tls_conn *t = BIO_get_data(bio);
+
+    (void)number;
+    (void)pointer;
+    return command == BIO_CTRL_FLUSH || (command == BIO_CTRL_EOF && t->socket_ended);
+}
+
+static void make_socket_method(void)
+{
+    socket_method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "gomsg socket");
+    CHECK(socket_method != NULL && BIO_meth_set_read(socket_method, socket_read) == 1 &&
+          BIO_meth_set_write(socket_method, socket_write) == 1 &&
+          BIO_meth_set_ctrl(socket_method, socket_control) == 1);
+}
+
+void tls_use_own_bio(struct tls_conn *t)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    BIO *bio;
+
+    if (t->kernel_sends || BIO_get_ktls_recv(SSL_get_rbio(t->ssl)))
+        return;
+    CHECK(pthread_once(&once, make_socket_method) == 0);
+    bio = BIO_new(socket_method);
+    CHECK(bio != NULL);
+    BIO_set_data(bio, t);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(t->ssl, bio, bio);
 }
 
 /* ---- reading ---- */
@@ -171,13 +241,15 @@ ssize_t tls_read(struct conn_impl *c, void *data, size_t n, bool peek)
 
 /* ---- writing ---- */
 
-static bool write_record(struct conn_impl *c, const void *data, size_t n)
+static bool write_record(struct conn_impl *c, const void *data, size_t n, bool more)
 {
     struct tls_conn *t = c->tls;
     size_t written;
     int why;
 
+    t->more_follows = more;
     t->write_begun = !SSL_write_ex(t->ssl, data, n, &written);
+    t->more_follows = false;
     if (!t->write_begun)
         return true;
     why = SSL_get_error(t->ssl, 0);
@@ -195,7 +267,7 @@ static ssize_t write_file(struct conn_impl *c, int file, uint64_t pos, size_t le
     while (done < len) {
         ssize_t n = pread(file, record, MIN_OF(len - done, sizeof(record)), (off_t)(pos + done));
 
-        if (n <= 0 || !write_record(c, record, (size_t)n))
+        if (n <= 0 || !write_record(c, record, (size_t)n, done + (size_t)n < len))
             return done > 0 ? (ssize_t)done : n == 0 ? 0 : -1;
         done += (size_t)n;
     }
@@ -225,7 +297,7 @@ static ssize_t write_memory(struct conn_impl *c, const struct iovec *iov, int co
                 at = 0;
             }
         }
-        if (!write_record(c, from, len))
+        if (!write_record(c, from, len, i < count))
             return done > 0 ? (ssize_t)done : -1;
         done += len;
     }

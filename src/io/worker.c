@@ -137,7 +137,7 @@ static void post(struct worker *to, struct mail *m, uintptr_t flags)
             me->wake[to->index / 64] |= 1ull << (to->index % 64);
             me->wakes = true;
         }
-    } else {
+    } else if (flags == MAILBOX_NOT_INLINE || !inline_mail_is_collected(to)) {
         ev_async_send(to->loop, &to->async);
         nap_end(to);
     }
@@ -222,9 +222,9 @@ void worker_run_inline(struct worker *w)
 {
     struct worker *host = current;
 
-    CHECK(host != NULL && host != w && !w->runs_inline);
+    CHECK(host != w && !w->runs_inline);
     current = w;
-    w->runs_inline = true; /* the host's quiescent counter is odd, which protects the views */
+    w->runs_inline = true; /* its quiescent counter or the host's is odd, which protects the views */
     read_clock(w);
     inline_mail_drain(w);
     run_hooks(w, &w->once);

@@ -14,3 +14,4 @@ libkv_a_SOURCES += %D%/replica_events.c %D%/replica_events.h
 libkv_a_SOURCES += %D%/shared_string.h
 libkv_a_SOURCES += %D%/observer.c %D%/observer.h
 libkv_a_SOURCES += %D%/pop_records.c %D%/pop_records.h
+libkv_a_SOURCES += %D%/rdb_dump.c %D%/rdb_dump.h

@@ -32,6 +32,7 @@
 #define SLICE (32u << 10)        /* of a value larger than this, copied in one hold */
 #define RESTARTS_MAX 3
 #define WRITEBACK (8u << 20)
+#define WRITE_STEP (256u << 10)  /* aligned writes of this size get large folios, which cost less to fill, write and free */
 #define ROOM_STEP (1u << 20)
 
 struct walk {
@@ -41,6 +42,7 @@ struct walk {
     bool to_disk;
     int err;                /* of the first write that failed */
     uint64_t pos, written_back;
+    struct buf unwritten;   /* the bytes before pos that are not in the file yet */
     struct buf out;         /* blocks, each behind room for its head; the last is being filled */
     size_t block;           /* where that begins */
     struct buf value;       /* of the collection effect being filled */
@@ -76,17 +78,37 @@ static void give(struct walk *w)
 
 /* ---- file ------------------------------------------------------------------------------------------------------------- */
 
-static void write_bytes(struct walk *w, const void *data, size_t n)
+static void flush_bytes(struct walk *w)
 {
-    if (w->err == 0 && w->lock->has_room != NULL && (w->pos + n) / ROOM_STEP != w->pos / ROOM_STEP && !w->lock->has_room(w->lock->arg))
-        w->err = ERR_NOSPACE;
     if (w->err == 0)
-        w->err = scratch_file_write(w->fd, data, n, w->pos);
-    w->pos += n;
+        w->err = scratch_file_write(w->fd, w->unwritten.data, w->unwritten.len, w->pos - w->unwritten.len);
+    buf_clear(&w->unwritten);
     if (w->err == 0 && w->pos - w->written_back >= WRITEBACK) {
         sync_file_range(w->fd, (off_t)w->written_back, (off_t)(w->pos - w->written_back), SYNC_FILE_RANGE_WRITE);
         w->written_back = w->pos;
     }
+}
+
+static void write_bytes(struct walk *w, const uint8_t *data, size_t n)
+{
+    if (w->err == 0 && w->lock->has_room != NULL && (w->pos + n) / ROOM_STEP != w->pos / ROOM_STEP && !w->lock->has_room(w->lock->arg))
+        w->err = ERR_NOSPACE;
+    for (size_t at = 0, part; at < n; at += part) {
+        part = MIN_OF(n - at, WRITE_STEP - (size_t)(w->pos % WRITE_STEP));
+        buf_put(&w->unwritten, data + at, part);
+        w->pos += part;
+        if (w->pos % WRITE_STEP == 0)
+            flush_bytes(w);
+    }
+}
+
+/* Replaces bytes that write_bytes has taken. */
+static void overwrite_bytes(struct walk *w, const uint8_t *data, size_t n, uint64_t pos)
+{
+    CHECK(pos + n <= w->pos);
+    flush_bytes(w);
+    if (w->err == 0)
+        w->err = scratch_file_write(w->fd, data, n, pos);
 }
 
 /* Ends the block being filled and begins another behind it. */
@@ -531,7 +553,7 @@ static void write_piece(struct slice piece, void *arg)
 static void write_json(struct walk *w, struct slice key, const struct kv_json *document)
 {
     size_t len = uvarint_len(document->version);
-    uint8_t head[SNAPSHOT_BLOCK_HEAD];
+    uint8_t head[SNAPSHOT_BLOCK_HEAD] = {0};
     struct long_block b = {.w = w};
     uint64_t head_pos;
 
@@ -543,13 +565,12 @@ static void write_json(struct walk *w, struct slice key, const struct kv_json *d
     be32_put(head, (uint32_t)len);
     b.crc = crc32c(0, head, 4);
     head_pos = w->pos;
-    w->pos += sizeof(head);
+    write_bytes(w, head, sizeof(head));
     buf_put_uvarint(&w->out, document->version);
     doc_stream_cbor(&w->out, &document->root, write_piece, &b);
     CHECK(w->pos == head_pos + sizeof(head) + len);
     be32_put(head + 4, b.crc);
-    if (w->err == 0)
-        w->err = scratch_file_write(w->fd, head, sizeof(head), head_pos);
+    overwrite_bytes(w, head, sizeof(head), head_pos);
     w->crc = crc32c(w->crc, head + 4, 4);
     w->blocks++;
     w->out.len = SNAPSHOT_BLOCK_HEAD;
@@ -671,6 +692,7 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     w->out.len = SNAPSHOT_BLOCK_HEAD;
     w->block = 0;
     buf_clear(&w->value);
+    buf_clear(&w->unwritten);
     w->err = scratch_file_clear(w->fd);
     if (w->err != 0)
         return w->err;
@@ -693,8 +715,7 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     flush_blocks(w);
     write_footer(w, w->result->end);
     make_header(w, cluster_id, partition, header); /* now that its level is known */
-    if (w->err == 0)
-        w->err = scratch_file_write(w->fd, header, sizeof(header), 0);
+    overwrite_bytes(w, header, sizeof(header), 0);
     w->result->keys = w->keys;
     w->result->bytes = w->pos;
     if (w->err == 0 && fdatasync(w->fd) != 0)
@@ -713,6 +734,7 @@ static int write_file(struct walk *w, const uint8_t cluster_id[16], uint32_t par
     buf_fini(&w->out);
     buf_fini(&w->value);
     buf_fini(&w->times);
+    buf_fini(&w->unwritten);
     return err;
 }
 

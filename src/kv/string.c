@@ -1,7 +1,9 @@
 /* Strings: inline up to 512 bytes, integers as such, longer ones as a blob of their own. */
 #include "base/decimal.h"
 #include "base/err.h"
+#include "base/large_block.h"
 #include "base/mem.h"
+#include "base/memory_budget.h"
 #include "kv/shared_string.h"
 #include "kv/state.h"
 
@@ -48,22 +50,45 @@ static bool is_shared(const struct blob *b)
     return __atomic_load_n(&b->refs, __ATOMIC_ACQUIRE) != 1;
 }
 
-void *kv_string_ref(struct slice value)
+static struct blob *blob_of(struct slice value)
 {
     struct blob *b = (struct blob *)((uintptr_t)value.data - offsetof(struct blob, data));
 
     _Static_assert(KV_SHARED_STRING_MIN > ENTRY_INLINE_MAX, "only a blob can be shared");
     CHECK(value.len >= KV_SHARED_STRING_MIN && b->len == value.len);
-    __atomic_add_fetch(&b->refs, 1, __ATOMIC_RELAXED);
+    return b;
+}
+
+bool kv_string_is_shared(struct slice value)
+{
+    return is_shared(blob_of(value));
+}
+
+/* What the memory budget counts for writable_blob's copy while the blob is shared. That copy cannot be refused. */
+static int64_t room_for_copy(const struct blob *b)
+{
+    return b->len >= LARGE_BLOCK ? b->cap : 0;
+}
+
+void *kv_string_ref(struct slice value)
+{
+    struct blob *b = blob_of(value);
+
+    if (__atomic_add_fetch(&b->refs, 1, __ATOMIC_RELAXED) == 2 && room_for_copy(b) != 0)
+        budget_add_unmapped(room_for_copy(b));
     return b;
 }
 
 void kv_string_unref(void *ref)
 {
     struct blob *b = ref;
+    int64_t room = room_for_copy(b);
+    uint32_t left = is_shared(b) ? __atomic_sub_fetch(&b->refs, 1, __ATOMIC_ACQ_REL) : 0;
 
-    if (!is_shared(b) || __atomic_sub_fetch(&b->refs, 1, __ATOMIC_ACQ_REL) == 0)
+    if (left == 0)
         mem_free(b);
+    else if (left == 1 && room != 0)
+        budget_add_unmapped(-room);
 }
 
 /* Returns the entry's blob, after replacing it with a copy if it is shared. */

@@ -1,7 +1,7 @@
 /* Appending. The owner serialises appends of a log; the spin lock here only keeps the prefault thread from cooling a log under an append, and costs one
  * exchange.
  *
- *   hot, small, window faulted in:  memcpy into the mapping                       no system call
+ *   hot, small, window allocated:   memcpy into the mapping                       no system call
  *   everything else:                pwrite into the active segment's file         the page cache is coherent with the mapping
  *   memory log:                     memcpy into a chunk
  *
@@ -171,6 +171,7 @@ int log_roll(struct log *l)
     struct sealed_file *sealed;
     struct job *job;
     bool was_hot = l->hot != NULL;
+    uint64_t asked_us = was_hot ? l->hot->asked_us : 0;
     int err;
 
     if (l->memory)
@@ -224,7 +225,7 @@ int log_roll(struct log *l)
     log_mark_dirty(l);
     store_submit(s, job);
     if (was_hot)
-        hot_promote(l);
+        hot_promote(l, asked_us);
     return 0;
 }
 
@@ -321,7 +322,7 @@ static bool extend_here(struct log *l, struct hot *h, size_t len)
 
     if (l->pos + len > h->file->map_len || !mutex_trylock(&h->mutex))
         return false;
-    err = hot_extend(l, h, l->pos + PREFAULT_STEP);
+    err = hot_extend(l, h, l->pos + len);
     mutex_unlock(&h->mutex);
     return err == 0 && l->pos + len <= ALOAD(&h->zeroed);
 }
@@ -335,9 +336,9 @@ static void note_small(struct log *l)
         l->small_since_ms = now;
         count = 0;
     }
-    if (++count >= (ALOADX(&l->low_rate) ? HOT_APPENDS_PERIODIC : HOT_APPENDS) && store_fsync(l->store) != LOG_FSYNC_ALWAYS) {
+    if (++count >= HOT_APPENDS && store_fsync(l->store) != LOG_FSYNC_ALWAYS) {
         count = 0;
-        hot_promote(l);
+        hot_promote(l, 0);
     }
     ASTOREX(&l->small_count, count);
 }

@@ -1,16 +1,16 @@
-/* Hot logs (P11, P12): the active segment is mapped whole, and a window ahead of the tail is written with zeros and faulted in for writing by the
- * prefault thread, so that a small append is a memcpy.
+/* Hot logs (P11, P12): the active segment is mapped whole, so that a small append is a memcpy.
  *
- * The zeros come by pwrite: a full disk shows as an error there and not as SIGBUS, and the file grows with its window instead of taking a whole segment's blocks in
- * advance. Where the thread fell behind, the owner extends the window by one step itself; while the thread is at it, the append goes by pwrite, which is coherent with the
- * mapping (log_append_unprefaulted_total). So nobody ever faults or is parked.
+ * The prefault thread allocates a window of blocks ahead of the tail. A full disk is therefore an error of that call and not a SIGBUS, and the file grows with its
+ * window. If the thread is behind, the owner extends the window by one step itself. While the thread extends it, the append uses pwrite, which is coherent with the
+ * mapping (log_append_unprefaulted_total).
  *
- * A log that was not appended to for two seconds keeps its window in the file and 16 KiB of it mapped: memory goes by what is written, not by how many logs were. Its next
- * append calls the thread, which faults the window in anew (P26).
+ * The window is also written with zeros and faulted in. That makes its pages dirty, so every fsync of the file writes them. This would multiply the disk writes of a
+ * slow log whose file is fsynced often, so such a log takes one page fault per page instead.
  *
- * A round that syncs whole files writes each window to the disk and takes its pages' right to be written, which costs more than a few appends by pwrite. So a log with
- * few between two such rounds stays cold, or cools: there commits are waited for. Periodic rounds also cool a main log that gets less than about a
- * window of data between two of them: the window would multiply its disk writes.
+ * After two seconds without an append, only 16 KiB of a window stay mapped (P26).
+ *
+ * An fsync write-protects the last page, and the next append faults on it. That costs more than a few pwrite calls, so a log with few appends between two rounds that
+ * sync whole files stays cold, or turns cold.
  *
  * h->mutex orders everything that writes at or beyond `zeroed`: the thread's zeros and the owner's pwrites. A log cools when it was idle for 10 s or when another one
  * wants its place: the mapping stays with the segfile until its last reader lets go, the list gets a descriptor of its own. */
@@ -36,8 +36,9 @@
 
 #define REST_TICKS 2
 #define REST_KEPT (16u * 1024)
-#define REST_WINDOW UINT32_MAX /* no append finds it large enough, so the first one calls */
 #define ASKED_AGAIN_US 50000 /* a window used up faster than this is doubled */
+#define FAST_US 400000 /* a log that asks again within this time is fast */
+#define FSYNC_RECENT_US 3000000
 #define WINDOWS_MAX (UINT64_C(6) << 20) /* no main log's window grows beyond its share of this */
 #define RELEASE_STEP (128u * 1024)
 #define REPLICAS_KEPT (1024u * 1024) /* of a replicated log: followers are served from the mapping */
@@ -56,7 +57,7 @@ void hot_unref(struct hot *h)
     mem_free(h);
 }
 
-void hot_promote(struct log *l)
+void hot_promote(struct log *l, uint64_t asked_us)
 {
     struct log_store *s = l->store;
     struct segfile *f;
@@ -83,6 +84,7 @@ void hot_promote(struct log *l)
         return;
     }
     madvise(map, len, MADV_DONTFORK); /* a forked debugger of scripts must not reach the file */
+    madvise(map, len, MADV_RANDOM);   /* readahead creates large folios, and a store dirties a whole folio */
     h = mem_zalloc(sizeof(*h));
     h->refs = 1;
     h->log = l;
@@ -92,6 +94,11 @@ void hot_promote(struct log *l)
     h->synced = 0; /* what was appended by pwrite since the last round counts too */
     h->dropped = page_floor(s, l->pos);
     h->window = PREFAULT_WINDOW;
+    h->asked_us = asked_us;
+    mutex_lock(&s->mutex);
+    if (journal_is_empty(&s->journal))
+        hot_note_fsync(h); /* rounds have been fsyncing the files themselves, so expect that here too */
+    mutex_unlock(&s->mutex);
     h->seen_end = l->end;
     f->map_len = len;
     ASTORE(&f->map, map);
@@ -139,23 +146,33 @@ void hot_demote(struct log *l, bool truncate)
     __atomic_sub_fetch(&s->hot_count, 1, __ATOMIC_RELAXED);
 }
 
-void hot_note_syncfs(struct log *l, struct hot *h, int64_t records, bool periodic)
+void hot_note_fsync(struct hot *h)
 {
-    bool low_rate = periodic && l->kind == LOG_MAIN && records < HOT_APPENDS_PERIODIC / 2;
-    unsigned lean = 0;
+    ASTOREX(&h->fsynced_until_us, clock_mono_us() + FSYNC_RECENT_US);
+}
+
+void hot_note_syncfs(struct log *l, struct hot *h, int64_t records)
+{
+    unsigned lean;
 
     ASTOREX(&l->small_count, 0);
     if (h == NULL)
         return;
-    if (low_rate || records < HOT_APPENDS / 2)
-        lean = ALOADX(&h->lean_rounds) + (low_rate ? HOT_PERIODIC_WEIGHT : 1u);
-    ASTOREX(&l->low_rate, low_rate && lean >= HOT_LEAN_ROUNDS);
+    hot_note_fsync(h);
+    lean = records < HOT_APPENDS / 2 ? ALOADX(&h->lean_rounds) + 1u : 0;
     ASTOREX(&h->lean_rounds, (uint8_t)MIN_OF(lean, (unsigned)HOT_LEAN_ROUNDS));
 }
 
 static bool is_lean(const struct hot *h)
 {
     return ALOADX(&h->lean_rounds) == HOT_LEAN_ROUNDS;
+}
+
+static bool is_prefaulted(const struct hot *h)
+{
+    uint64_t now = clock_mono_us();
+
+    return now < ALOADX(&h->fast_until_us) || now >= ALOADX(&h->fsynced_until_us);
 }
 
 void hot_want(struct log *l, struct hot *h)
@@ -168,6 +185,8 @@ void hot_want(struct log *l, struct hot *h)
         return;
     now = clock_mono_us();
     window = ALOADX(&h->window);
+    if (now - h->asked_us < FAST_US)
+        ASTOREX(&h->fast_until_us, now + FAST_US);
     if (now - h->asked_us < ASKED_AGAIN_US && window < PREFAULT_WINDOW_MAX &&
         (l->kind != LOG_MAIN || 2ull * window * ALOADX(&s->hot_count) <= WINDOWS_MAX))
         ASTOREX(&h->window, window * 2);
@@ -193,24 +212,41 @@ static void release_written(struct log *l, struct hot *h)
     madvise(h->file->map + from, (size_t)(to - from), MADV_DONTNEED);
 }
 
-int hot_extend(struct log *l, struct hot *h, uint64_t to)
+void hot_prefault(const struct hot *h, uint64_t from, uint64_t to)
+{
+    from = page_floor(h->file->store, from);
+    /* Kernels before 5.14 refuse this; the first store into a page then faults. */
+    if (from < to && is_prefaulted(h))
+        madvise(h->file->map + from, (size_t)(to - from), MADV_POPULATE_WRITE);
+}
+
+/* Extends the file with allocated blocks that read as zeros. For pages that are prefaulted next, a write is cheaper: it creates them all at once. */
+static int allocate(const struct hot *h, uint64_t from, uint64_t to)
 {
     static const uint8_t zeros[PREFAULT_STEP];
+
+    CHECK(from < to && to - from <= sizeof(zeros));
+    if (!is_prefaulted(h) && fallocate(h->file->fd, 0, (off_t)from, (off_t)(to - from)) == 0)
+        return 0;
+    return file_pwrite_all(h->file->fd, zeros, (size_t)(to - from), from); /* also if fallocate is not supported */
+}
+
+int hot_extend(struct log *l, struct hot *h, uint64_t to)
+{
     uint64_t at = ALOAD(&h->zeroed);
 
     release_written(l, h);
     to = MIN_OF(to, (uint64_t)h->file->map_len);
     while (at < to) {
-        uint64_t next = MIN_OF(page_floor(l->store, at + PREFAULT_STEP), (uint64_t)h->file->map_len), from = page_floor(l->store, at);
-        int err = file_pwrite_all(h->file->fd, zeros, (size_t)(next - at), at);
+        uint64_t next = MIN_OF(at - at % PREFAULT_STEP + PREFAULT_STEP, (uint64_t)h->file->map_len); /* an aligned step can be one folio */
+        int err = allocate(h, at, next);
 
         if (err != 0) {
             if (err == ERR_NOSPACE)
                 ASTOREX(&l->store->may_grow, false);
             return err;
         }
-        /* Refused by kernels before 5.14; the first touch of a page then faults, nothing worse. */
-        madvise(h->file->map + from, (size_t)(next - from), MADV_POPULATE_WRITE);
+        hot_prefault(h, at, next);
         ASTORE(&h->zeroed, next);
         at = next;
     }
@@ -228,7 +264,7 @@ static bool prefault_step(struct hot *h)
     if (l != NULL) {
         uint64_t at = ALOAD(&h->zeroed), to = MIN_OF(ALOAD(&l->pos) + ALOADX(&h->window), (uint64_t)h->file->map_len);
 
-        more = at < to && hot_extend(l, h, MIN_OF(at + PREFAULT_STEP, to)) == 0;
+        more = at < to && hot_extend(l, h, at + 1) == 0;
     }
     mutex_unlock(&h->mutex);
     return more;
@@ -244,27 +280,8 @@ static void lie_down(struct hot *h)
     if (l != NULL) {
         uint64_t from = page_floor(l->store, ALOAD(&l->pos) + REST_KEPT + l->store->opt.page_size - 1), to = page_floor(l->store, ALOAD(&h->zeroed));
 
-        h->rests = true;
-        ASTOREX(&h->window, REST_WINDOW);
         if (from < to)
             madvise(h->file->map + from, (size_t)(to - from), MADV_DONTNEED);
-    }
-    mutex_unlock(&h->mutex);
-}
-
-static void get_up(struct hot *h)
-{
-    struct log *l;
-
-    mutex_lock(&h->mutex);
-    l = h->log;
-    h->rests = false;
-    ASTOREX(&h->window, PREFAULT_WINDOW);
-    if (l != NULL) {
-        uint64_t from = page_floor(l->store, ALOAD(&l->pos)), to = page_floor(l->store, ALOAD(&h->zeroed));
-
-        if (from < to)
-            madvise(h->file->map + from, (size_t)(to - from), MADV_POPULATE_WRITE);
     }
     mutex_unlock(&h->mutex);
 }
@@ -322,8 +339,8 @@ static void tick(struct log_store *s)
         } else {
             h->idle_ticks = 0;
             h->seen_end = ALOAD(&h->log->end);
-            if (!h->rests)
-                ASTOREX(&h->window, PREFAULT_WINDOW); /* grows back when it is asked for */
+            h->rests = false;
+            ASTOREX(&h->window, PREFAULT_WINDOW); /* grows back when it is asked for */
         }
     }
     while ((h = tired(s)) != NULL) {
@@ -366,8 +383,6 @@ void *hot_thread_main(void *arg)
 
             hot_ref(h);
             mutex_unlock(&s->mutex);
-            if (h->rests)
-                get_up(h);
             while (prefault_step(h))
                 ;
             ASTORE(&h->queued, false);

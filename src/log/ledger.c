@@ -17,6 +17,7 @@
  *    10 EPOCHS  u number, u n, n x (v epoch, v first offset)                           the whole list, ascending
  *    11 HW      u number, v high watermark                                            of a replicated log, behind its MARK or LOG
  *    12 SENDER  u number, a sender (trimmed_outbox_dedup.h)                                        from level 6 on
+ *    13 PRODUCERS  u number, an update (trimmed_producers.h)                           from level 15 on
  *   segment:    v from, v base, v next, u bytes, v max timestamp, u8 flags, CRC be32
  *
  * With a witness, every rewrite skips a log number, so the next number in HEAD is also the ledger's generation (ledger_witness.h).
@@ -39,6 +40,7 @@
 #include "base/mem.h"
 #include "log/private.h"
 #include "log/trimmed_outbox_dedup.h"
+#include "log/trimmed_producers.h"
 
 #define LEDGER_VERSION 3 /* of level 2. 1 had no EPOCHS: its logs have one epoch each; 2 had no HW: its logs begin with none */
 #define LEDGER_GROWTH 4u /* rewritten when it grew by so many times what is written ahead, and by its own size */
@@ -47,7 +49,7 @@
 #define GAP_MIN 8u  /* no entry has so many zeros in a row */
 #define SEG_KEPT (SEG_SEALED | SEG_SUMMED | SEG_REWRITTEN | SEG_CLEANED | SEG_HORIZON) /* the last three from level 3 on */
 
-enum { L_HEAD = 1, L_LOG, L_NAME, L_MARK, L_SEAL, L_DROP, L_START, L_DELETE, L_CUT, L_EPOCHS, L_HW, L_SENDER, L_KINDS };
+enum { L_HEAD = 1, L_LOG, L_NAME, L_MARK, L_SEAL, L_DROP, L_START, L_DELETE, L_CUT, L_EPOCHS, L_HW, L_SENDER, L_PRODUCERS, L_KINDS };
 
 /* ---- writing -------------------------------------------------------------------------------------------------------- */
 
@@ -153,6 +155,12 @@ void ledger_put_hw(struct buf *b, const struct log *l, int64_t end)
 void ledger_begin_sender(struct buf *b, const struct log *l)
 {
     put_entry(b, L_SENDER, l);
+}
+
+void ledger_put_producers(struct buf *b, const struct log *l, const struct trimmed_producers *update)
+{
+    put_entry(b, L_PRODUCERS, l);
+    trimmed_producers_encode(update, b);
 }
 
 static void put_log(struct buf *b, struct log *l, bool clean)
@@ -654,6 +662,14 @@ static int read_entry(struct loading *ld, struct reader *r)
             return ERR_CORRUPT;
         if (l != NULL)
             senders_load(l, &sender);
+        break;
+    }
+    case L_PRODUCERS: {
+        struct trimmed_producers update;
+
+        if (trimmed_producers_decode(r, &update) && l != NULL)
+            log_producers_apply(l, &update);
+        trimmed_producers_fini(&update);
         break;
     }
     case L_SEAL:

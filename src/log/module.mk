@@ -20,5 +20,7 @@ liblog_a_SOURCES += %D%/imported_batch.h
 liblog_a_SOURCES += %D%/erase_deleted_records.c
 liblog_a_SOURCES += %D%/owner.c %D%/owner.h
 liblog_a_SOURCES += %D%/deferred_logs.c %D%/deferred_logs.h
+liblog_a_SOURCES += %D%/span_load.c %D%/span_load.h
 liblog_a_SOURCES += %D%/memory_span.c %D%/memory_span.h
 liblog_a_SOURCES += %D%/fsync_waits.c %D%/fsync_waits.h
+liblog_a_SOURCES += %D%/trimmed_producers.c %D%/trimmed_producers.h

@@ -27,10 +27,8 @@
 #define SMALL_APPEND (2u * 1024)      /* from here on always pwrite (P11) */
 #define HOT_APPENDS 64                /* small appends within a second, and between two whole-file syncs, make a log hot */
 #define HOT_LEAN_ROUNDS 8             /* whole-file syncs in a row that find fewer than half as many records cool it */
-#define HOT_APPENDS_PERIODIC 2048     /* the same for a main log and the rounds of log.fsync_interval */
-#define HOT_PERIODIC_WEIGHT 3         /* such a round counts as this many of HOT_LEAN_ROUNDS */
 #define PREFAULT_STEP (64u * 1024)
-#define PREFAULT_WINDOW (128u * 1024)
+#define PREFAULT_WINDOW (64u * 1024)
 #define PREFAULT_WINDOW_MAX (1024u * 1024)
 #define INDEX_INTERVAL (64u * 1024)
 #define WRITEBACK_STEP (1024u * 1024)
@@ -105,13 +103,15 @@ struct hot {
     struct log *log; /* borrowed: a hot log is open */
     struct segfile *file; /* counted */
     struct mutex mutex;   /* who extends the zeroed range */
-    uint64_t zeroed;  /* atomic: [pos, zeroed) is zeros in the file and faulted in */
+    uint64_t zeroed;  /* atomic: [pos, zeroed) is allocated in the file and reads as zeros */
     uint64_t synced;  /* the sync thread's */
     uint64_t dropped; /* atomic: below, the mapping was given back */
     uint32_t window;  /* atomic */
     bool queued;      /* atomic: stands in the prefault queue */
     uint8_t lean_rounds; /* atomic; up to HOT_LEAN_ROUNDS */
     uint64_t asked_us;
+    uint64_t fast_until_us; /* atomic: until then it counts as fast */
+    uint64_t fsynced_until_us; /* atomic: until then its file counts as recently fsynced */
     int64_t seen_end; /* the prefault thread's */
     unsigned idle_ticks;
     bool tried; /* in this tick */
@@ -159,7 +159,7 @@ struct log {
     uint32_t index_pos;     /* position of the active segment's last index entry */
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
     uint32_t reported_blocks; /* atomic: disk_usage.c */
-    bool low_rate;          /* atomic: periodic rounds cooled it; it needs HOT_APPENDS_PERIODIC to become hot */
+    bool suspect;           /* atomic: a sealed segment differs from its checksum */
     uint16_t owner; /* atomic: partition + 1, or 0 (owner.h) */
     uint64_t written_back;  /* write-back was started up to here */
 
@@ -171,8 +171,8 @@ struct log {
     /* under the stripe */
     struct segment *segs;
     uint32_t seg_first, seg_count, seg_cap; /* the list is segs[seg_first .. seg_first + seg_count) */
-    bool suspect; /* atomic: one of them, sealed, differs from its checksum */
     uint32_t rewrites; /* atomic: how often the cleaner replaced some; what was known of their bytes before is wrong */
+    int32_t last_epoch; /* atomic; of the last batch, -1: empty */
 
     /* compaction and retention */
     uint32_t purges, purges_from_s; /* atomics: topic_compaction.h */
@@ -185,6 +185,7 @@ struct log {
     int64_t tail_from; /* a hole in front of the segment that begins at tail_next; -1: none */
     int64_t tail_next;
     uint64_t number; /* in the ledger, never reused; 0: not yet */
+    struct log_producers *producers; /* owned; set once, as `senders` is */
     struct log_senders *senders; /* owned; under the store's mutex, and atomic to see that it is NULL */
 
     /* replication */
@@ -193,7 +194,6 @@ struct log {
     struct log_watch *watch;    /* atomic; called under that mutex */
     struct log_watch *hw_watch;
     struct log_epochs *epochs;  /* owned; under the stripe. NULL: one epoch at most, last_epoch since the start */
-    int32_t last_epoch;         /* atomic; of the last batch, -1: empty */
     uint64_t lost, lost_before; /* under the wait mutex: the numbers of the last two losses of its leadership */
     int64_t lost_hw;            /* ... and what was committed at the last one */
     int64_t lost_synced;        /* ... and what was synced */
@@ -514,11 +514,13 @@ void segment_write_index(struct log *l, struct segfile *f, uint64_t bytes);
 int swaps_settle(struct log *l, int dirfd);
 
 /* hot.c */
-void hot_promote(struct log *l);             /* under the append lock */
+void hot_promote(struct log *l, uint64_t asked_us); /* under the append lock; asked_us: of its previous segment, or 0 */
 void hot_demote(struct log *l, bool truncate); /* under the append lock */
-void hot_note_syncfs(struct log *l, struct hot *h, int64_t records, bool periodic); /* a round made so many durable; h may be NULL */
+void hot_note_syncfs(struct log *l, struct hot *h, int64_t records); /* a round made so many durable; h may be NULL */
 void hot_want(struct log *l, struct hot *h);   /* asks for prefault */
-int hot_extend(struct log *l, struct hot *h, uint64_t to); /* zeroes up to `to` at once; h->mutex is taken */
+int hot_extend(struct log *l, struct hot *h, uint64_t to); /* by whole steps, at least up to `to`; h->mutex is taken */
+void hot_prefault(const struct hot *h, uint64_t from, uint64_t to); /* of its window, unless the log is slow and was fsynced recently */
+void hot_note_fsync(struct hot *h); /* its file was fsynced, not journaled */
 void hot_unref(struct hot *h);
 void *hot_thread_main(void *arg);
 
@@ -615,6 +617,13 @@ uint32_t epochs_count(const struct log *l);
 struct epoch_entry epochs_at(const struct log *l, uint32_t i);
 struct epoch_entry epochs_find(const struct log *l, int64_t offset); /* the one that holds it; below the log's start the first */
 void epochs_clear(struct log *l);
+
+/* trimmed_producers.c */
+struct trimmed_producers;
+void log_producers_apply(struct log *l, const struct trimmed_producers *update); /* under the store's mutex, or from the ledger */
+void log_producers_list(struct buf *b, const struct log *l);                     /* as an entry; under the store's mutex */
+void log_producers_free(struct log *l);
+void ledger_put_producers(struct buf *b, const struct log *l, const struct trimmed_producers *update);
 
 /* trimmed_outbox_dedup.c */
 struct log_sender;

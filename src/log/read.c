@@ -461,18 +461,22 @@ int log_span_copy(const struct log_span *span, struct buf *out)
     return err == ERR_MORE ? ERR_CORRUPT : err;
 }
 
+static bool is_cached(const struct log_span *span, size_t at)
+{
+    uint8_t byte;
+    struct iovec iov = {&byte, 1};
+
+    return preadv2(span->fd, &iov, 1, (off_t)(log_span_file_pos(span) + at), RWF_NOWAIT) >= 0 || errno != EAGAIN;
+}
+
 bool log_span_is_warm(const struct log_span *span)
 {
     if (span->len == 0 || span->warm)
         return true;
-    for (size_t at = 0; at < span->len; at += PROBE_STEP) {
-        uint8_t byte;
-        struct iovec iov = {&byte, 1};
-
-        if (preadv2(span->fd, &iov, 1, (off_t)(log_span_file_pos(span) + at), RWF_NOWAIT) < 0 && errno == EAGAIN)
+    for (size_t at = 0; at < span->len; at += PROBE_STEP)
+        if (!is_cached(span, at))
             return false;
-    }
-    return true;
+    return is_cached(span, span->len - 1); /* readahead may have ended after the last step */
 }
 
 /* ---- times ------------------------------------------------------------------------------------------------------------------------ */

@@ -131,6 +131,7 @@ void log_unref(struct log *l)
     mem_free(l->segs);
     mem_free(l->epochs);
     mem_free(l->senders);
+    log_producers_free(l);
     mem_free(l->cleaning);
     mem_free(l->dir);
     log_usage_release(l);

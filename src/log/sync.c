@@ -27,12 +27,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "io/inline_mail.h"
 #include "log/deferred_logs.h"
 #include "log/private.h"
-
-#ifndef MADV_POPULATE_WRITE
-#define MADV_POPULATE_WRITE 23
-#endif
 
 #define FILES_ONE_BY_ONE 3
 #define PERIODIC_FILES_MAX 64 /* a round that nobody waits for fsyncs so many files instead of writing their data twice */
@@ -224,6 +221,7 @@ static int sync_item(const struct item *it)
     if (h != NULL && h->file->base == it->segment) {
         uint64_t from = page_floor(it->log->store, h->synced);
 
+        hot_note_fsync(h);
         if (it->pos > from && msync(h->file->map + from, (size_t)(it->pos - from), MS_SYNC) < 0)
             return err_from_errno(errno);
         return 0;
@@ -386,7 +384,7 @@ static void postpone(struct round *r)
 static void trim_window(const struct round *r, const struct item *it)
 {
     struct hot *h = it->hot;
-    uint64_t tail = page_floor(r->s, it->pos), from = ALOAD(&h->dropped), zeroed;
+    uint64_t tail = page_floor(r->s, it->pos), from = ALOAD(&h->dropped);
 
     if (h->file->base != it->segment)
         return;
@@ -396,12 +394,9 @@ static void trim_window(const struct round *r, const struct item *it)
         ASTORE(&h->dropped, tail);
         madvise(h->file->map + from, (size_t)(tail - from), MADV_DONTNEED);
     }
-    if (!r->whole_files || it->journaled)
-        return;
-    /* When it was cooled and cut meanwhile this fails, which is fine: the mapping lives as long as our reference. */
-    zeroed = page_floor(r->s, ALOAD(&h->zeroed));
-    if (zeroed > tail)
-        madvise(h->file->map + tail, (size_t)(zeroed - tail), MADV_POPULATE_WRITE);
+    /* This fails harmlessly if the log has turned cold and was truncated: our reference keeps the mapping. */
+    if (r->whole_files && !it->journaled)
+        hot_prefault(h, tail, page_floor(r->s, ALOAD(&h->zeroed)));
 }
 
 void store_fail(struct log_store *s, int err, const char *why)
@@ -417,8 +412,9 @@ void store_fail(struct log_store *s, int err, const char *why)
     mutex_unlock(&s->mutex);
 }
 
-/* False: postponed. *ret_gather_us: how long the next one may wait for company at most. */
-static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint64_t *ret_gather_us) NO_THREAD_SAFETY_ANALYSIS /* cut() takes what its end gives back */
+/* False: postponed. *ret_gather_us: the longest that the next one may wait for more commits. The caller dispatches
+ * the inline mail. */
+static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint64_t *ret_gather_us, int64_t *ret_records) NO_THREAD_SAFETY_ANALYSIS /* cut() takes what its end gives back */
 {
     struct round r = {.s = s, .deferred = deferred};
     uint64_t us;
@@ -448,11 +444,12 @@ static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint6
 
         r.records += records;
         if (r.whole_files && !it->clean && !it->journaled)
-            hot_note_syncfs(it->log, it->hot, records, r.periodic);
+            hot_note_syncfs(it->log, it->hot, records);
         ASTORE(&it->log->durable, it->end);
         ASTOREX(&it->log->verdict, VERDICT_CLEAN); /* whatever it was: the ledger has its mark */
     }
     fence_publish();
+    inline_mail_collect();
     for (size_t i = 0; i < r.count; i++) {
         struct item *it = &r.items[i];
 
@@ -475,6 +472,7 @@ static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint6
     sync_set_fini(&r.paths);
     buf_fini(&r.entries);
     us = clock_mono_us() - r.began_us;
+    *ret_records = r.records;
     *ret_gather_us = r.records >= CROWD && r.topic_bytes <= GATHER_TOPIC_BYTES_MAX ? MIN_OF(us, (uint64_t)GATHER_US_MAX) : 0;
     if (err == 0)
         ASTOREX(&s->sync_last_us, us);
@@ -527,6 +525,7 @@ void *sync_thread_main(void *arg)
     for (;;) {
         uint64_t now = clock_mono_us(), next = last + interval_us(s); /* it may be another by now */
         uint64_t flush_at;
+        int64_t records;
         bool due;
 
         if (s->round_due_us != 0 && now >= s->round_due_us) {
@@ -565,7 +564,7 @@ void *sync_thread_main(void *arg)
         mutex_unlock(&s->mutex);
         if (gather_us != 0 && now - ended < GATHER_BEHIND_US && ALOADX(&s->round_gathered) <= ALOADX(&s->round_done))
             gather(s, gather_us);
-        not_before = run_round(s, &deferred, &gather_us) ? 0 : clock_mono_us() + POSTPONED_US;
+        not_before = run_round(s, &deferred, &gather_us, &records) ? 0 : clock_mono_us() + POSTPONED_US;
         ended = clock_mono_us();
         mutex_lock(&s->mutex);
         if (not_before != 0)
@@ -573,6 +572,11 @@ void *sync_thread_main(void *arg)
         pthread_cond_broadcast(&s->done_cond);
         if (!list_empty(&s->jobs)) /* the round may have made some due */
             pthread_cond_signal(&s->janitor_cond);
+        due = s->round_wanted > s->round_done;
+        mutex_unlock(&s->mutex);
+        /* With nothing else to do, this thread sends a few replies itself, which saves waking a worker. */
+        inline_mail_dispatch(!due && records < CROWD);
+        mutex_lock(&s->mutex);
     }
     mutex_unlock(&s->mutex);
     /* What is still marked dirty gives its references back. */

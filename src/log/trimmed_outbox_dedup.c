@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "log/private.h"
+#include "log/trimmed_producers.h"
 
 struct known_sender {
     struct log_sender state;
@@ -92,6 +93,7 @@ void senders_list(struct buf *b, const struct log *l)
     for (uint32_t i = 0; l->senders != NULL && i < l->senders->count; i++)
         if (l->senders->by_id[i].state.end <= l->senders->saved_to)
             put_entry(b, l, &l->senders->by_id[i].state);
+    log_producers_list(b, l);
 }
 
 void senders_cut(struct log *l, int64_t end)
@@ -110,6 +112,8 @@ void senders_cut(struct log *l, int64_t end)
 
 void senders_forget(struct log *l)
 {
+    if (l->producers != NULL)
+        log_producers_apply(l, &(struct trimmed_producers){0});
     if (l->senders == NULL)
         return;
     l->senders->count = 0;
@@ -145,13 +149,28 @@ void log_senders_put(struct log *l, int64_t start, struct buf *out)
     mutex_unlock(&l->store->mutex);
 }
 
+/* Returns whether the reader was at the end of the senders. */
+static bool import_producers(struct log *l, struct reader r)
+{
+    struct trimmed_producers update;
+
+    if (reader_uvarint(&r) != LOG_PRODUCERS_FOLLOW)
+        return false;
+    /* A standby gets the same update with each response until its own start has followed. */
+    if (trimmed_producers_decode(&r, &update) &&
+        (update.from == 0 || update.summary.end != log_producers_end(l)))
+        log_producers_save(l, &update);
+    trimmed_producers_fini(&update);
+    return true;
+}
+
 void log_senders_import(struct log *l, struct slice senders)
 {
     struct reader r = reader_of(senders);
     struct log_sender sender;
     int64_t end = 0;
 
-    while (log_sender_next(&r, &sender)) {
+    while (!import_producers(l, r) && log_sender_next(&r, &sender)) {
         log_senders_set(l, &sender);
         end = MAX_OF(end, sender.end);
     }

@@ -40,12 +40,14 @@ static uint64_t all_candidates(const struct partitions *ps, enum kv_policy polic
     return n;
 }
 
-static void apply_policy(struct partitions *ps, enum kv_policy policy)
+void partitions_set_eviction_policy(struct partitions *ps, enum kv_policy policy)
 {
     if (ALOADX(&ps->evict_policy) == policy)
         return;
+    ASTOREX(&ps->led_limit, UINT64_MAX);
+    ASTOREX(&ps->evict_owed, 0);
     ASTOREX(&ps->evict_bar, UINT64_MAX);
-    ASTOREX(&ps->evict_policy, policy);
+    ASTORE(&ps->evict_policy, policy);
     for (uint32_t i = 0; i < ps->count; i++)
         kv_set_policy(ps->all[i].kv, policy);
 }
@@ -88,10 +90,14 @@ bool partitions_eviction_has_run(const struct partitions *ps, uint64_t request)
 
 bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t over)
 {
-    apply_policy(ps, policy);
+    partitions_set_eviction_policy(ps, policy);
     if (policy == KV_NOEVICTION)
         over = 0;
-    ASTOREX(&ps->evict_owed, (int64_t)MIN_OF(over, (uint64_t)INT64_MAX));
+    /* A running transaction may yet replace the options that this excess follows from. */
+    if ((*partitions_pauses(ps) & PAUSED_LONG_TRANSACTION) != 0)
+        ASTOREX(&ps->evict_owed, 0);
+    else
+        ASTOREX(&ps->evict_owed, (int64_t)MIN_OF(over, (uint64_t)INT64_MAX));
     if (over == 0 || all_candidates(ps, policy) == 0)
         return false;
     wake_thread(ps);
@@ -174,16 +180,16 @@ static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint
     int64_t owed;
 
     maintenance_enter(p, waits, &g);
-    owed = ALOADX(&p->ps->evict_owed);
-    if (owed <= 0 || ALOADX(&p->ps->evict_policy) != policy) {
+    /* The pause is checked first, because its transaction may change the options. */
+    owed = partition_allows(p, KEYS_EVICTION) ? ALOAD(&p->ps->evict_owed) : 0;
+    if (owed <= 0 || ALOAD(&p->ps->evict_policy) != policy) {
         (void)partition_leave(&g); /* meanwhile, others have evicted enough or the options have changed */
         return 0;
     }
     bytes = MIN_OF(bytes, (uint64_t)owed);
     begun = clock_mono_us();
     /* Deletions may use the reserve of a full disk. */
-    if (candidates(p, policy) != 0 && partition_allows(p, KEYS_EVICTION) &&
-        log_append_prepare(p->main, room) == 0) {
+    if (candidates(p, policy) != 0 && log_append_prepare(p->main, room) == 0) {
         do {
             more = kv_evict(&g.kv, policy, bar, 8, bytes - freed);
             freed += more;

@@ -29,6 +29,13 @@ bool partition_try_count_keys(struct partition *p, uint32_t db, uint64_t *ret) N
     return served;
 }
 
+void partition_mark_used_dbs(const struct partition *p, uint64_t bits[KV_DATABASES / 64])
+{
+    bits[0] |= ALOADX(&p->db0_keys) != 0;
+    for (size_t i = 0; i < ARRAY_LEN(p->other_dbs); i++)
+        bits[i] |= ALOADX(&p->other_dbs[i]);
+}
+
 uint64_t partition_expired_keys(const struct partition *p)
 {
     return ALOADX(&p->expired_total);

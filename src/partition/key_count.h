@@ -6,6 +6,8 @@
 
 /* False: the caller must enter the partition, because it is locked, paused, being split or not served here. */
 bool partition_try_count_keys(struct partition *p, uint32_t db, uint64_t *ret);
+/* Sets the bit of each database that has keys in this replica. */
+void partition_mark_used_dbs(const struct partition *p, uint64_t bits[KV_DATABASES / 64]);
 /* Since startup. */
 uint64_t partition_expired_keys(const struct partition *p);
 uint64_t partition_evicted_keys(const struct partition *p);

@@ -13,6 +13,8 @@ struct partitions_memory {
 
 /* Exact, and takes no lock. Brings the engines' usage up to date. */
 void partitions_measure_memory(struct partitions *ps, struct partitions_memory *ret);
+/* A new policy removes the limit, so that no key is evicted under a mixture of old and new options. */
+void partitions_set_eviction_policy(struct partitions *ps, enum kv_policy policy);
 /* Writes that take led_bytes above the limit start eviction at once. UINT64_MAX: no limit. */
 void partitions_limit_memory(struct partitions *ps, uint64_t led_bytes);
 bool partitions_exceed_memory(const struct partitions *ps);

@@ -334,6 +334,11 @@ bool outbox_is_idle(const struct partition *p)
     return ALOADX(&p->outbox_idle);
 }
 
+bool outbox_is_relayed(const struct partition *p)
+{
+    return partition_role(p) == PARTITION_LEADER && !ALOAD(&p->outbox_starting);
+}
+
 static void collect_lane(struct slice member, struct slice value, void *arg)
 {
     (void)value;

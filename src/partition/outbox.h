@@ -136,6 +136,8 @@ struct outbox_backlog {
 };
 /* Whether the last scan found no lane and none was created since. Needs no lock. */
 bool outbox_is_idle(const struct partition *p);
+/* Whether this node leads the partition and has woken its relay. Needs no lock. */
+bool outbox_is_relayed(const struct partition *p);
 /* Scans the nonempty lanes incrementally. As with kv_scan, a lane may be reported twice. */
 uint64_t outbox_scan(const struct partition_guard *g, uint64_t cursor,
                      void (*fn)(const struct outbox_backlog *b, void *arg), void *arg);

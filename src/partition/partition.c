@@ -547,6 +547,16 @@ void partition_enter_background(struct partition *p, uint32_t db, struct partiti
     g->background = g->kv.spares = true;
 }
 
+static void note_other_dbs(struct partition *p)
+{
+    uint64_t bits[ARRAY_LEN(p->other_dbs)] = {0};
+
+    for (uint32_t db = kv_db_next(p->kv, 0); db < KV_DATABASES; db = kv_db_next(p->kv, db))
+        bits[db / 64] |= (uint64_t)(kv_db_size(p->kv, db) != 0) << db % 64;
+    for (size_t i = 0; i < ARRAY_LEN(bits); i++)
+        ASTOREX(&p->other_dbs[i], bits[i]);
+}
+
 void partition_note_counts(struct partition *p)
 {
     struct kv_stats s;
@@ -554,6 +564,7 @@ void partition_note_counts(struct partition *p)
     kv_stats_counts(p->kv, &s);
     ASTOREX(&p->keys, s.keys);
     ASTORE(&p->db0_keys, kv_db_size(p->kv, 0));
+    note_other_dbs(p);
     ASTOREX(&p->expired_total, s.expired_total);
     ASTOREX(&p->evicted_total, s.evicted_total);
     ASTOREX(&p->expires, s.expires);

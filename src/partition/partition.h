@@ -36,6 +36,8 @@ struct partitions_options {
     /* A queue without users has reached its end (auto-delete, x-expires): propose its deletion. Under the partition's lock, any thread; may only post. */
     void (*queue_ended)(void *arg, uint64_t queue_id, uint32_t partition);
     void *queue_ended_arg;
+    /* See queue_table_options.end_hold_epoch. The same argument. */
+    bool (*end_hold_epoch)(void *arg, uint64_t queue_id, uint32_t hold_epoch);
     /* See queue_table_options.ask_claims; NULL: nobody can hold deliveries of a former leader. The same argument. */
     bool (*queue_claims)(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened);
     /* See queue_table_options.letters; may be NULL. The same argument. */
@@ -240,6 +242,14 @@ int partition_snapshot_install(struct partition *p, int64_t start, int fd);
 /* The node's lease: CLOCK_BOOTTIME in microseconds until which it may serve as leader; UINT64_MAX: for ever (a node alone). Any thread. */
 void partitions_set_lease(struct partitions *ps, uint64_t until_us);
 bool partitions_lease_ok(const struct partitions *ps);
+bool partitions_serve(const struct partitions *ps); /* the lease runs, and partitions_end_serving was not called */
+/* Rule 17, metadata: whether the node's view has every acknowledged change. If not, no interface may say that an
+ * object does not exist, omit it from a list, or skip its deletion. It reports VIEW_OUTDATED as a retriable error. */
+static inline bool partitions_view_is_current(const struct partitions *ps)
+{
+    return partitions_serve(ps);
+}
+#define VIEW_OUTDATED "this node reaches no majority of the cluster; try again or use another node"
 /* The node stops: to clients, what it leads now or later is as without a lease. Behind the call, all that is answered is in the logs. Nothing on a node alone. Any thread. */
 void partitions_end_serving(struct partitions *ps);
 /* There was one, and its time ran out. */

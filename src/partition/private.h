@@ -110,6 +110,7 @@ struct partition {
     int64_t erase_below;        /* atomic: a segment boundary below which the main log must go (erase.h) */
     bool snapshot_asked;        /* atomic: maintenance did, and it is not done */
     uint64_t keys;              /* atomic: as last seen under the lock */
+    uint64_t other_dbs[KV_DATABASES / 64]; /* atomic: a bit for each other database that has keys */
     uint64_t db0_keys;          /* the same, of database 0 */
     uint64_t expired_total, evicted_total; /* the same */
     uint64_t expires;           /* atomic: maintenance looks only where there are some */
@@ -140,6 +141,7 @@ struct partition {
     uint16_t slots_gained;      /* atomic: since formation, modulo 2^16 */
     bool has_slots;             /* atomic */
     bool outbox_idle;           /* atomic: outbox_is_idle */
+    bool outbox_starting; /* atomic: the role is LEADER, but the relay has not been woken yet */
     uint64_t transit_until_us;  /* atomic: partition_in_transit */
 };
 
@@ -346,7 +348,6 @@ static inline bool partition_writes(const struct partition *p)
 }
 void partition_discard_changes(struct partition_guard *g); /* of a guard that must not write */
 int partition_stale_refusal(struct partition *p, uint32_t db);
-bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */
 /* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */
 static inline int partition_still_leased(const struct partition *p)
 {

@@ -53,6 +53,13 @@ static void ended(void *arg, uint64_t queue_id, enum queue_end reason)
         pq->ended(pq->ended_arg, queue_id, partition_index(pq->partition));
 }
 
+static bool end_hold_epoch(void *arg, uint64_t queue_id, uint32_t hold_epoch)
+{
+    const struct partitions_options *o = &((struct partition_queues *)arg)->partition->ps->o;
+
+    return o->end_hold_epoch != NULL && o->end_hold_epoch(o->queue_ended_arg, queue_id, hold_epoch);
+}
+
 static bool ask_claims(void *arg, uint64_t queue_id, uint64_t opened)
 {
     struct partition_queues *pq = arg;
@@ -141,6 +148,7 @@ void partition_queues_init(struct partition_queues *pq, struct partition *p,
         .data_dir = options->data_dir,
         .arg = pq,
         .ended = ended,
+        .end_hold_epoch = end_hold_epoch,
         .ask_claims = ask_claims,
         .letters = letters,
         .tick_sooner = tick_sooner,

@@ -119,6 +119,7 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     if (from < PARTITION_LEADER && role >= PARTITION_OPENING)
         partition_begin_time(p); /* others wrote the log so far */
     ASTORE(&p->transit_until_us, from == PARTITION_PARKED && role == PARTITION_FOLLOWER ? clock_boot_us() + TRANSIT_US : 0);
+    ASTORE(&p->outbox_starting, role == PARTITION_LEADER);
     ASTORE(&p->role, (uint32_t)role);
     /* What waits in the main log is not known to be done. A leader that only opens its next epoch, as when a move drops a replica, cuts nothing: that is committed then. */
     if (from >= PARTITION_OPENING && role < PARTITION_OPENING)
@@ -134,6 +135,7 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
         partition_unpark_all(p);
     if (role == PARTITION_LEADER)
         partition_wake_outbox(p, NULL);
+    ASTORE(&p->outbox_starting, false);
 }
 
 int partition_admit_slow(struct partition *p, struct partition_park *park)

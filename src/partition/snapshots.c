@@ -350,7 +350,7 @@ static int take_once(struct partition *p, const struct snapshot_draft *written)
 }
 
 /* Writes the snapshots of `r` and of the requests behind it, so that one sync round makes them all valid. A round
- * rewrites the mapped window of every hot log, which can be more than a small snapshot. */
+ * fsyncs every changed log, which can cost more than a small snapshot. */
 static void write_ahead(struct partitions *ps, struct snapshot_request *r)
 {
     struct list *at = &ps->snapshot_requests; /* only this thread removes requests */

@@ -205,6 +205,7 @@ void queue_choose_successor(struct queue *q)
 int queue_consumer_add(struct queue *q, struct queue_consumer *c, int64_t now_ms)
 {
     CHECK(c->queue == NULL && c->news != NULL);
+    CHECK(!queue_has_ended(q));
     queue_see_time(q->table, now_ms);
     if (q->consumer_count > 0) {
         struct queue_consumer *first = LIST_ENTRY(q->consumers.next, struct queue_consumer, node);
@@ -244,30 +245,6 @@ static void detach(struct queue_consumer *c)
     if (q->waiter == c)
         q->waiter = NULL; /* somebody else is told when the queue is flushed */
     c->queue = NULL;
-}
-
-void queue_end_if_unused(struct queue *q)
-{
-    if (!q->spec.auto_delete || !q->had_consumer || q->consumer_count != 0 || q->ending || q->unclaimed)
-        return;
-    if (q->spared_until_s == 0)
-        queue_end(q, QUEUE_END_AUTO_DELETE);
-}
-
-bool queue_has_ended(const struct queue *q)
-{
-    return q->ending && q->consumer_count == 0 && (q->extra == NULL || !q->extra->delete_deferred);
-}
-
-void queue_end(struct queue *q, enum queue_end reason)
-{
-    q->ending = true;
-    q->ended_s = (uint32_t)(q->table->now_ms / 1000);
-    queue_mark_timed(q, q->table->now_ms + QUEUE_END_AGAIN_S * 1000);
-    if (queue_has_dead_letters(q)) /* they would go with its log */
-        q->extra->delete_deferred = true;
-    else if (q->table->options.ended != NULL)
-        q->table->options.ended(q->table->options.arg, q->spec.id, reason);
 }
 
 bool queue_consumer_remove(struct queue_consumer *c, int64_t now_ms)

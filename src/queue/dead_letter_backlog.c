@@ -250,12 +250,17 @@ void queue_message_batch_failed(struct queue *q, uint64_t target)
     find(q->extra, target)->stuck = true;
 }
 
+static bool is_stuck(const struct queue_target_backlog *backlog)
+{
+    return backlog->stuck || queue_target_is_unrouted(backlog->target);
+}
+
 static bool any_backlog(const struct queue *q, bool stuck_too)
 {
     for (uint32_t i = 0; q->extra != NULL && i < q->extra->backlog_count; i++) {
         const struct queue_target_backlog *backlog = &q->extra->backlogs[i];
 
-        if (backlog->intents.live != 0 && (stuck_too || !backlog->stuck))
+        if (backlog->intents.live != 0 && (stuck_too || !is_stuck(backlog)))
             return true;
     }
     return false;
@@ -264,6 +269,17 @@ static bool any_backlog(const struct queue *q, bool stuck_too)
 bool queue_has_dead_letters(const struct queue *q)
 {
     return queue_dead_count(q) != 0 || any_backlog(q, true);
+}
+
+bool queue_relay_delays_deletion(const struct queue *q)
+{
+    for (uint32_t i = 0; q->extra != NULL && i < q->extra->backlog_count; i++) {
+        const struct queue_target_backlog *backlog = &q->extra->backlogs[i];
+
+        if (backlog->intents.live != 0 && !(q->spec.transient && queue_target_is_unrouted(backlog->target)))
+            return true;
+    }
+    return queue_dead_count(q) != 0;
 }
 
 uint64_t queue_relay_pending(const struct queue *q)
@@ -282,9 +298,12 @@ uint64_t queue_waiting_count(const struct queue *q)
 
     if (x == NULL)
         return 0;
-    for (uint32_t i = 0; i < x->backlog_count; i++) /* targets may share messages */
-        if (x->backlogs[i].stuck)
+    for (uint32_t i = 0; i < x->backlog_count; i++) { /* unrouted backlogs come last */
+        if (queue_target_is_unrouted(x->backlogs[i].target))
+            for_target += (uint64_t)x->backlogs[i].intents.live;
+        else if (x->backlogs[i].stuck) /* targets may share messages */
             for_target = MAX_OF(for_target, (uint64_t)x->backlogs[i].intents.live);
+    }
     return MIN_OF(q->unacked, x->retries.count) + (x->dead_waiting != 0 ? x->dead_count : 0) + for_target;
 }
 
@@ -296,7 +315,7 @@ void queue_relay_purge(struct queue *q)
         return;
     queue_dead_purge(q);
     for (uint32_t i = x->backlog_count; i-- > 0;) {
-        if (x->backlogs[i].stuck)
+        if (is_stuck(&x->backlogs[i]))
             queue_message_batch_done(q, x->backlogs[i].target, INT64_MAX);
     }
 }

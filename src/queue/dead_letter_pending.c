@@ -309,8 +309,9 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
     return err;
 }
 
-/* Logs one batch, then updates memory with the same functions that a follower uses. */
-static int log_intents(struct queue *q, struct slice intents, struct slice routed)
+/* Logs one batch, then updates memory with the same functions that a follower uses. `done` is the value
+ * of a record that removes their former intents, or empty. */
+static int log_intents(struct queue *q, struct slice intents, struct slice routed, struct slice done)
 {
     int64_t offset = log_end(q->log);
     struct reader r = reader_of(intents);
@@ -319,13 +320,15 @@ static int log_intents(struct queue *q, struct slice intents, struct slice route
     while (reader_left(&r) > 0)
         queue_log_effect(q, EFFECT_QUEUE_INTENT, reader_slice(&r, reader_be32(&r)));
     queue_log_effect(q, EFFECT_QUEUE_ROUTED, routed);
+    if (done.len != 0)
+        queue_log_effect(q, EFFECT_QUEUE_DONE, done);
     err = queue_flush(q);
     for (r = reader_of(intents); err == 0 && reader_left(&r) > 0; offset++)
         err = queue_backlogs_apply_intent(q, reader_slice(&r, reader_be32(&r)), offset);
     return err != 0 ? err : queue_dead_apply_routed(q, routed);
 }
 
-/* The new intents are logged first, so a crash in between duplicates messages and loses none. */
+/* One batch adds the new intents and removes the former ones, so a crash duplicates no message. */
 static int reroute_backlog(struct queue *q, struct queue_routing *r)
 {
     int err = q->failed != 0 ? q->failed : queue_flush(q), logged = 0;
@@ -333,8 +336,13 @@ static int reroute_backlog(struct queue *q, struct queue_routing *r)
 
     if (err == 0)
         err = queue_backlog_reroute(q, r, &end);
-    if (r->intents.len != 0)
-        logged = log_intents(q, buf_slice(&r->intents), SLICE_LIT(""));
+    if (r->intents.len != 0) {
+        uint8_t done[2 * VARINT_MAX];
+        size_t n = uvarint_put(done, r->deleted_target);
+
+        n += uvarint_put(done + n, (uint64_t)end);
+        logged = log_intents(q, buf_slice(&r->intents), SLICE_LIT(""), slice_of(done, n));
+    }
     if (logged == 0 && r->count != 0)
         queue_message_batch_done(q, r->deleted_target, end);
     if (r->deferred)
@@ -367,7 +375,7 @@ int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms)
     if (err == 0)
         err = route_some(q, r, &routed);
     if (routed.len != 0)
-        logged = log_intents(q, buf_slice(&r->intents), buf_slice(&routed));
+        logged = log_intents(q, buf_slice(&r->intents), buf_slice(&routed), SLICE_NONE);
     if (logged != 0) /* the routed ones are still in the list */
         x->dead_waiting = 0;
     r->deferred = x->dead_count != 0 && !queue_dead_can_route(x);
@@ -397,7 +405,7 @@ void queue_dead_purge(struct queue *q)
         }
     }
     q->settled_since += count;
-    if (log_intents(q, SLICE_LIT(""), buf_slice(&routed)) == 0)
+    if (log_intents(q, SLICE_LIT(""), buf_slice(&routed), SLICE_NONE) == 0)
         x->dead_waiting = 0;
     buf_fini(&routed);
     if (queue_checkpoint_due(q))
@@ -424,6 +432,8 @@ void queue_relay_before_delete(struct queue *q, const void *declared)
     if (q->extra == NULL)
         return;
     q->extra->declared = declared;
+    for (uint32_t i = 0; i < q->extra->backlog_count; i++) /* each target gets another attempt */
+        q->extra->backlogs[i].stuck = false;
     if (q->extra->dead_count == 0)
         return;
     q->extra->notified = false; /* the relay found no declaration and has paused */
@@ -439,9 +449,8 @@ void queue_relay_progressed(struct queue *q)
 {
     if (q->table->window.cap > (1u << 20))
         buf_fini(&q->table->window);
-    if (!q->extra->delete_deferred || queue_has_dead_letters(q))
+    if (!q->extra->delete_deferred || queue_relay_delays_deletion(q))
         return;
-    q->extra->delete_deferred = q->ending = false;
-    queue_end_if_unused(q);
-    queue_mark_timed(q, q->table->now_ms); /* x-expires */
+    q->extra->delete_deferred = false;
+    queue_end_reconsider(q);
 }

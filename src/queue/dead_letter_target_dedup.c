@@ -107,6 +107,7 @@ static int receive_message(struct queue *q, struct queue_receipt *r, const struc
                            int64_t now_ms)
 {
     struct queue_message m = queue_message_of(&l->m);
+    bool may_drop = r->when_full == QUEUE_FULL_DROPS;
     struct queue_filter filter;
     int err;
 
@@ -126,9 +127,10 @@ static int receive_message(struct queue *q, struct queue_receipt *r, const struc
     /* A message that can never fit would block its backlog forever. The cast makes -1 (no limit) the
      * maximum. */
     m.may_overshoot = l->m.body.len > (uint64_t)q->spec.max_length_bytes && !queue_refuses_into_letters(q);
+    m.ignores_limit = r->when_full == QUEUE_FULL_ACCEPTS && !queue_refuses_into_letters(q);
     err = queue_publish(q, &m, now_ms, NULL);
-    r->dropped += err == ERR_LIMIT && r->may_drop && !queue_refuses_into_letters(q);
-    return err == ERR_LIMIT && (r->may_drop || queue_refuses_into_letters(q)) ? 0 : err;
+    r->dropped += err == ERR_LIMIT && may_drop && !queue_refuses_into_letters(q);
+    return err == ERR_LIMIT && (may_drop || queue_refuses_into_letters(q)) ? 0 : err;
 }
 
 /* The record shares the messages' batch, so they are logged atomically. */
@@ -158,6 +160,8 @@ int queue_message_batch_take(struct queue *q, struct queue_receipt *r, int64_t n
 
     if (!is_valid(r->letters))
         return ERR_MALFORMED;
+    if (queue_has_ended(q))
+        return ERR_AGAIN;
     if (q->unclaimed && queue_refuses_when_full(q)) /* length not known yet; the sender retries */
         return ERR_AGAIN;
     if (i < x->source_count && x->sources[i].id == r->source)

@@ -24,6 +24,16 @@ enum queue_death { QUEUE_REJECTED, QUEUE_EXPIRED, QUEUE_MAXLEN, QUEUE_DELIVERY_L
 
 enum { QUEUE_WAITING_MAX = 128 }; /* log readers rely on it: never lower it */
 
+/* A dead letter can also wait for a route in an *unrouted backlog*, where it delays no routable message. Such
+ * a backlog has a target id that no queue gets, and is routed again like that of a deleted target. Its
+ * messages leave in order, so they are spread over several backlogs by routing key. The ids are stored in logs. */
+#define QUEUE_UNROUTED_TARGET (UINT64_C(1) << 62)
+enum { QUEUE_UNROUTED_TARGETS = 64 };
+static inline bool queue_target_is_unrouted(uint64_t target)
+{
+    return target >= QUEUE_UNROUTED_TARGET;
+}
+
 struct queue_routing {
     /* Calls queue_routing_add unless the message has no target. Returns false if the message must wait for a
      * route. Later messages overtake it until QUEUE_WAITING_MAX are waiting. */
@@ -47,6 +57,7 @@ bool queue_routing_had_target(const struct queue_routing *r, uint64_t target);
 /* Expires due messages, then routes up to a few hundred dead letters. Returns 0, ERR_AGAIN or the log's
  * append error. */
 int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms);
+bool queue_has_implicit_limit(const struct queue *q); /* queue_spec.implicit_limit */
 uint64_t queue_dead_count(const struct queue *q);
 uint64_t queue_relay_pending(const struct queue *q); /* unrouted, plus those in each backlog */
 /* Messages that wait for a delayed retry, a route, or a full or unavailable target. */
@@ -91,19 +102,22 @@ struct queue_dead_letter {
 bool queue_dead_letter_next(struct reader *message_batch,
                             struct queue_dead_letter *ret); /* false at the end or if `bad` */
 
+/* What a full queue with reject-publish does. These values are sent between nodes. */
+enum queue_when_full { QUEUE_FULL_REJECTS, QUEUE_FULL_DROPS, QUEUE_FULL_ACCEPTS };
+
 struct queue_receipt {
     uint64_t source;
     struct slice letters;
-    bool may_drop;                                    /* x-overflow rejections count as accepted */
+    enum queue_when_full when_full;
     bool (*gone)(const void *arg, uint64_t queue_id); /* true: forget this source */
     const struct queue_filter *(*filter_of)(const void *arg, uint64_t id, struct slice properties,
                                             struct queue_filter *space);
     const void *arg;
     int64_t end;      /* result: for queue_message_batch_done, once the log's end is committed */
-    uint32_t dropped; /* result: count dropped by may_drop */
+    uint32_t dropped; /* result: count dropped by QUEUE_FULL_DROPS */
 };
 /* Accepts the messages that are new, while there is space. Returns 0 if the queue has at least one of them,
- * ERR_MALFORMED, ERR_AGAIN while claims are outstanding, or the error of queue_publish. */
+ * ERR_MALFORMED, ERR_AGAIN while it is closed or claims are outstanding, or the error of queue_publish. */
 int queue_message_batch_take(struct queue *q, struct queue_receipt *r, int64_t now_ms);
 
 #endif

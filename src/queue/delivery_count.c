@@ -141,6 +141,23 @@ static void put_and_log(struct queue *q, const struct queue_handle *h, struct qu
     }
 }
 
+static bool exceeds_limit(const struct queue *q, uint32_t failures)
+{
+    return q->spec.delivery_limit >= 0 && failures > q->spec.delivery_limit;
+}
+
+bool queue_has_implicit_limit(const struct queue *q)
+{
+    return q->spec.implicit_limit;
+}
+
+bool queue_requeues_without_limit(const struct queue *q, int64_t offset)
+{
+    const struct queue_returns *c = find(q, offset);
+
+    return q->spec.delivery_limit < 0 || (c != NULL && exceeds_limit(q, c->failures));
+}
+
 static bool counts_as_abandoned(const struct queue *q, enum queue_settle how)
 {
     return how == QUEUE_REQUEUE && q->spec.carries_failures;
@@ -161,7 +178,7 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
     c.returns += c.returns < UINT32_MAX;
     c.failures += failed && c.failures < UINT32_MAX;
     c.abandoned += counts_as_abandoned(q, how) && c.abandoned < UINT8_MAX;
-    if (q->spec.delivery_limit >= 0 && c.failures > q->spec.delivery_limit) {
+    if (exceeds_limit(q, c.failures) && (q->spec.dead_letters || !q->spec.implicit_limit)) {
         if (c.abandoned != 0)
             put_and_log(q, h, &c);
         return QUEUE_FATE_DEAD;

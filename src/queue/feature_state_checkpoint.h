@@ -44,6 +44,9 @@ struct queue_extra {
     const void *declared;   /* leader only; borrowed: queue_relay_before_delete */
     bool notified;          /* leader only: the host was notified and is not idle yet */
     bool delete_deferred;   /* leader only: deletion waits for dead letters */
+    /* deletion.c; leader only. While the queue is closed: the latest that guards a proposal; 0: one has no such
+     * guard */
+    uint32_t hold_epoch;
     /* dead_letter_backlog.c: by target */
     struct queue_target_backlog *backlogs; /* owned */
     uint32_t backlog_count, backlog_cap;
@@ -76,6 +79,8 @@ static inline bool queue_relay_may_use_reserve(const struct queue *q)
     return log_store_may_copy(q->table->options.store, 0);
 }
 bool queue_may_route(const struct queue *q); /* dead_letter_backlog.c */
+/* Whether dead letters keep an auto-delete or expired queue. Unrouted ones keep only a durable queue. */
+bool queue_relay_delays_deletion(const struct queue *q);
 
 /* feature_state_checkpoint.c */
 struct queue_extra *queue_extra(struct queue *q); /* allocated on demand */
@@ -132,6 +137,8 @@ void queue_source_encode(const struct queue_source *s, struct buf *out);
 
 /* delivery_count.c */
 enum queue_fate { QUEUE_FATE_READY, QUEUE_FATE_WAITS, QUEUE_FATE_DEAD };
+/* Whether no delivery limit will remove this message: there is none, or it has passed an implicit one. */
+bool queue_requeues_without_limit(const struct queue *q, int64_t offset);
 enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h, enum queue_settle how);
 void queue_set_delivery_count(const struct queue *q, struct queue_delivery *d);
 /* The messages in [first, end) have entered or left the dead list. */

@@ -78,13 +78,19 @@ enum queue_use {
     QUEUE_TOUCHED,    /* declared, consumed from or asked for a message */
 };
 
+enum queue_deletion {
+    QUEUE_DELETION_NONE,
+    QUEUE_DELETION_PROPOSED, /* closed; one proposal may be applied */
+    QUEUE_DELETION_REPEATED, /* closed; several may */
+};
+
 struct queue {
     uint32_t magic;
     bool on_disk;
     bool dirty;   /* in table->dirty */
     bool timed;   /* in table->timed */
     bool has_ttl; /* some ready message may expire */
-    bool ending;  /* `ended` was called, at ended_s */
+    bool ending;  /* it was closed, or its deletion was deferred, at ended_s */
     bool had_consumer;
     uint8_t use;        /* enum queue_use */
     bool lagging;       /* a consumer was paused since the queue was last empty */
@@ -98,6 +104,9 @@ struct queue {
     bool followed : 1;  /* ... the latter */
     bool just_loaded : 1; /* ... and nobody has looked yet whether its log is sparse */
     bool written_lately : 1; /* since queue_reclaim last looked */
+    uint8_t deletion : 2;      /* enum queue_deletion */
+    bool deletion_overdue : 1; /* it has been closed for QUEUE_END_AGAIN_S */
+    bool deletion_polls : 1;   /* the next tick wakes the callers of queue_close_if */
     _Atomic bool stop;  /* ... give up */
     bool unclaimed;     /* clients may hold deliveries of a former leader, and have not told yet */
     bool forwarding;    /* between queue_forward_begin and _end, or queue_whole_begin and _end: one batch, whatever its size */
@@ -340,9 +349,14 @@ void queue_turn_update(struct queue_consumer *c);
 void queue_choose_successor(struct queue *q); /* after consumers came or went */
 void queue_grants_return(struct queue_consumer *c); /* it could not take what it was granted: its next turn comes before those of others */
 void queue_detach_all(struct queue *q, bool lost); /* the queue is going, or its leadership is */
-void queue_end_if_unused(struct queue *q); /* an auto-delete queue whose last consumer went */
-void queue_end(struct queue *q, enum queue_end reason); /* its deletion is asked for, again after QUEUE_END_AGAIN_S if it does not come */
 bool queue_reserve_stalls(struct queue *q); /* the next message may not be delivered yet */
+
+/* deletion.c */
+void queue_end(struct queue *q, enum queue_end reason); /* closes it and asks for its deletion, unless dead letters defer that */
+void queue_end_if_unused(struct queue *q);  /* an auto-delete queue whose last consumer went */
+void queue_end_reconsider(struct queue *q); /* checks auto-delete and x-expires again, unless it is closed */
+void queue_deletion_tick(struct queue *q, int64_t now_ms);
+void queue_wake_waiters(struct queue_table *t);
 
 /* checkpoint.c */
 int queue_checkpoint_load(
@@ -380,6 +394,9 @@ int queue_recover(struct queue *q);
 /* The newest checkpoint, and nothing if there is none. */
 int queue_load_state(struct queue *q, bool *ret_found);
 void queue_follow_start(struct queue *q);
+void queue_settle_below(struct queue *q, int64_t start); /* the log begins at `start` */
+/* Applies the records from acks.end on, and adds their number to *records. */
+int queue_replay_batch(struct queue *q, const struct batch_header *h, struct slice bytes, uint64_t *records);
 /* From acks.end on, whole batches below `to`, until `budget` bytes are read: 0, *ret_more when there are more; ERR_CANCELLED: told to stop. */
 int queue_replay(struct queue *q, int64_t to, uint64_t budget, bool *ret_more);
 

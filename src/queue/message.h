@@ -61,6 +61,8 @@ struct queue_message {
     bool died;             /* its x-death header is the server's own */
     uint8_t priority;      /* 0: none */
     bool may_overshoot;    /* as with queue_spec.overshoots, whatever the queue */
+    bool ignores_limit;    /* reject-publish accepts it, because it can wait nowhere else */
+    bool keeps_head;       /* a full queue rejects it, whatever its x-overflow */
     bool cannot_wait;      /* its publisher has gone: it is taken in spite of an alarm */
     bool promised;         /* queue_would_take has agreed: its key is not refused for want of memory */
     int64_t expiration_ms; /* relative, from the property `expiration`; -1: none. 0: expires unless it can be

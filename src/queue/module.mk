@@ -7,3 +7,5 @@ libqueue_a_SOURCES = %D%/compact.c %D%/deduplication.c %D%/compact_delayed.c %D%
 libqueue_a_SOURCES += %D%/demand.h %D%/replica_size.h
 libqueue_a_SOURCES += %D%/erase.h
 libqueue_a_SOURCES += %D%/former_leader.h
+libqueue_a_SOURCES += %D%/deletion.c %D%/deletion.h
+libqueue_a_SOURCES += %D%/offline_replay.c %D%/offline_replay.h

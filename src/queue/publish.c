@@ -71,6 +71,15 @@ static uint64_t limited_length(const struct queue *q)
     return q->ready + (q->spec.overshoots ? queue_waiting_count(q) : 0);
 }
 
+/* For queue_message.keeps_head. Consumers may leave before they take a message, so their room does not
+ * count. The size of a queue that is adjusting to new limits is not known. */
+static bool would_overflow(const struct queue *q, uint64_t size)
+{
+    if (q->spec.is_history || (q->spec.overflow == QUEUE_REJECT_PUBLISH && !queue_refuses_into_letters(q) && !q->unclaimed))
+        return false;
+    return q->adjusting || leaves_no_room(&q->spec, q->ready, q->ready_bytes + size);
+}
+
 /* The head is what consumers get, so dropping waits until they have it: queue_table_flush looks again. */
 static bool is_over(const struct queue *q)
 {
@@ -122,6 +131,8 @@ int queue_would_take(const struct queue *q, const struct queue_bodies *bodies)
 
     if (err != 0)
         return err;
+    if (bodies->count != 0 && queue_has_ended(q))
+        return ERR_LIMIT;
     if (bodies->count != 0 && queue_lacks_room_for_keys(q, NULL))
         return ERR_NOMEM;
     if (s->overflow != QUEUE_REJECT_PUBLISH || bodies->count == 0)
@@ -198,6 +209,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     queue_see_time(q->table, now_ms);
     if (q->failed != 0)
         return q->failed;
+    if (GM_UNLIKELY(q->deletion != QUEUE_DELETION_NONE))
+        return ERR_LIMIT;
     if (!q->forwarding && (err = queue_lacks_room(q)) != 0 && !m->cannot_wait)
         return err;
     if (GM_UNLIKELY(keyed) && !q->forwarding && !m->promised && queue_lacks_room_for_keys(q, m))
@@ -210,7 +223,9 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     }
     for (size_t i = 0; i < m->body_count; i++)
         size += m->body[i].len;
-    if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed &&
+    if (GM_UNLIKELY(m->keeps_head) && would_overflow(q, size))
+        return ERR_LIMIT;
+    if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed && !m->ignores_limit &&
         is_full(q, m->died ? q->ready : limited_length(q), q->ready_bytes, q->spec.overshoots || m->may_overshoot ? 0 : size)) {
         if (!queue_refuses_into_letters(q))
             return ERR_LIMIT;

@@ -51,7 +51,7 @@ struct queue_job;
 
 /* ---- the table: all queues of a partition ---------------------------------------------------- */
 
-enum queue_end { QUEUE_END_AUTO_DELETE, QUEUE_END_EXPIRED };
+enum queue_end { QUEUE_END_AUTO_DELETE, QUEUE_END_EXPIRED, QUEUE_END_REPEATED };
 
 struct queue_table_options {
     struct log_store *store;
@@ -65,9 +65,12 @@ struct queue_table_options {
 
     void *arg; /* borrowed, for the callbacks below */
     /* A queue without a user has reached its end (auto-delete, x-expires): propose its deletion to the
-     * topology, which then ends in queue_delete. Called under the lock, and again after a while if the queue is still there
-     * and unused; may only post mail. NULL: nobody cares. */
+     * topology, which then ends in queue_delete. Called under the lock, and again after a while if the queue is still
+     * closed (deletion.h); may only post mail. NULL: nobody cares. */
     void (*ended)(void *arg, uint64_t queue_id, enum queue_end reason);
+    /* A deletion with if-empty is overdue. Returns true if that hold epoch has ended without it. Otherwise asks
+     * for its end (deletion.h). Called under the lock. */
+    bool (*end_hold_epoch)(void *arg, uint64_t queue_id, uint32_t hold_epoch);
     /* Runs job->run(job) on a background thread without any lock, then, under this partition's lock,
      * job->done(job); both exactly once. Called under the lock. NULL: run and done are called at once (tests,
      * small tools). */
@@ -75,8 +78,8 @@ struct queue_table_options {
     /* The high watermark of a queue passed what somebody waits for: have queue_table_hw_advanced called. Any thread, under locks of
      * the log; may only post. Once until it is called. */
     void (*hw_moved)(void *arg);
-    /* An opening of a queue has ended, one way or the other, or its claims were told: who waits for
-     * either looks again. Under the lock; may only post. */
+    /* An opening of a queue has ended, one way or the other, its claims were told, or its deletion
+     * has progressed (deletion.h): who waits for one of these looks again. Under the lock; may only post. */
     void (*opened)(void *arg);
     /* A queue with a past was opened: clients of other nodes, or of this one, may hold deliveries of
      * its last leader. True: they are being asked, and queue_claims_told follows. Under the lock; may
@@ -204,6 +207,7 @@ struct queue_spec {
     uint8_t (*priority_of)(struct slice properties); /* of a message whose record has none. Any thread. NULL: 0 */
     enum queue_overflow overflow;
     bool overshoots; /* QUEUE_REJECT_PUBLISH takes the message that crosses max_length_bytes: a quorum queue */
+    bool transient;  /* declared as not durable, even if it is on disk */
     int64_t message_ttl_ms;   /* x-message-ttl; -1 none */
     int64_t expires_ms;       /* x-expires; -1 none */
     int64_t max_length;       /* x-max-length, ready messages; -1 none */
@@ -212,6 +216,8 @@ struct queue_spec {
     bool dead_letters_refused; /* and what QUEUE_REJECT_PUBLISH refuses */
     bool carries_failures;     /* with counts_returns: its dead letters keep their counts, and it shows those of others */
     bool orders_by_requeue;    /* with counts_returns: requeued messages do not return to their old position (settle.c) */
+    bool implicit_limit;       /* delivery_limit is a default, which must not destroy a message */
+    bool is_history;           /* it only holds copies of recent messages, so it ignores queue_message.keeps_head */
     bool counts_returns;       /* the next three need it */
     uint8_t retry;             /* QUEUE_RETRY_*: the returns that wait before they are ready again */
     int64_t retry_min_ms, retry_max_ms; /* above 0 with `retry` */
@@ -266,14 +272,14 @@ uint64_t queue_ready(const struct queue *q);
 int64_t queue_ready_bytes(const struct queue *q);
 uint64_t queue_unacked(const struct queue *q);
 uint32_t queue_consumers(const struct queue *q);
-bool queue_has_ended(const struct queue *q); /* `ended` was called, and no consumer has come since */
+bool queue_has_ended(const struct queue *q); /* it is closed for its deletion (deletion.h) */
 int queue_failed(const struct queue *q); /* 0 or the ERR_* that stopped it */
 /* Settled, and not in its log: the disk is full, and the tick tries again. */
 bool queue_owes_settles(const struct queue *q);
 struct log *queue_log(const struct queue *q);
 
 /* ---- publishing ------------------------------------------------------------------------------ */
-/* Adds a message. ERR_LIMIT: full, overflow is reject-publish (nack, or silence without confirms).
+/* Adds a message. ERR_LIMIT: closed, or full and not allowed to drop (nack, or silence without confirms).
  * ERR_NOSPACE: the disk is nearly full. ERR_IO, ERR_CORRUPT: the queue has failed. On error nothing was
  * added. *ret_offset (may be NULL) is its offset; it is committed with the next queue_table_flush. A duplicate
  * (deduplication.c) counts as taken, and has no offset. */
@@ -340,7 +346,7 @@ struct queue_consumer {
 };
 #define QUEUE_TAKE_MAX 64
 
-/* ERR_LOCKED: consumed exclusively, or exclusive was asked for and there are others. One that was attached before keeps `told`: if it was, it must come and take. */
+/* The queue must not be closed. ERR_LOCKED: consumed exclusively, or exclusive was asked for and there are others. One that was attached before keeps `told`: if it was, it must come and take. */
 int queue_consumer_add(struct queue *q, struct queue_consumer *c, int64_t now_ms);
 /* Detaches; its unsettled deliveries stay so until they are settled with c == NULL. Also for one already
  * detached by queue_delete. True: news was sent and not yet answered by queue_take, so the memory must stay

@@ -94,8 +94,7 @@ void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms
     if (spec->expires_ms != was.expires_ms) {
         queue_touch(q, now_ms);
         queue_mark_timed(q, now_ms);
-        if (!q->spec.auto_delete)
-            q->ending = false;
+        queue_end_reconsider(q);
     }
     if (spec->max_length == was.max_length && spec->max_length_bytes == was.max_length_bytes &&
         spec->overflow == was.overflow)

@@ -76,7 +76,7 @@ static int apply(struct queue *q, const struct record *record, struct replayed_b
     return err;
 }
 
-static int replay_batch(struct queue *q, const struct batch_header *h, struct slice bytes, uint64_t *records)
+int queue_replay_batch(struct queue *q, const struct batch_header *h, struct slice bytes, uint64_t *records)
 {
     bool whole = h->base_offset >= q->acks.end; /* else the checkpoint lies within it */
     struct record_iter it;
@@ -126,7 +126,7 @@ int queue_replay(struct queue *q, int64_t to, uint64_t budget, bool *ret_more)
         }
         used += bytes.len;
         q->bytes_since += bytes.len;
-        err = replay_batch(q, &h, bytes, &records);
+        err = queue_replay_batch(q, &h, bytes, &records);
         if (err < 0) {
             diag_error("a queue's log cannot be replayed", "dir=%s offset=%lld error=\"%s\"", log_dir(q->log),
                        (long long)q->acks.end, err_text(err));
@@ -156,8 +156,11 @@ int queue_load_state(struct queue *q, bool *ret_found)
 /* The start of a follower's log follows its leader's, perhaps beyond what the state at hand still says to be live. */
 void queue_follow_start(struct queue *q)
 {
-    int64_t start = log_start(q->log);
+    queue_settle_below(q, log_start(q->log));
+}
 
+void queue_settle_below(struct queue *q, int64_t start)
+{
     (void)ackmap_settle_range(&q->acks, q->acks.origin, MIN_OF(start, q->acks.end));
     if (q->acks.end < start)
         ackmap_add_hole(&q->acks, start);

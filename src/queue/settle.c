@@ -8,7 +8,7 @@
 static void reposition(const struct queue *q, struct queue_entry *e, enum queue_settle how)
 {
     e->moved = MIN_OF(q->acks.end - queue_entry_offset(e), QUEUE_MOVED_MAX) & QUEUE_MOVED_MAX;
-    e->at_back = q->spec.delivery_limit < 0 && (how == QUEUE_RETURN || how == QUEUE_REJECT);
+    e->at_back = (how == QUEUE_RETURN || how == QUEUE_REJECT) && queue_requeues_without_limit(q, queue_entry_offset(e));
 }
 
 void queue_requeue(struct queue *q, const struct queue_handle *h, enum queue_settle how)

@@ -301,7 +301,7 @@ void queue_table_close(struct queue_table *t)
             next = q->hash_next;
             if (q->spec.exclusive) /* its home is this node (rule 18) */
                 continue;
-            awaited |= q->unclaimed;
+            awaited |= q->unclaimed || queue_has_ended(q) || q->deletion_polls;
             if (!q->on_disk)
                 (void)queue_flush(q);
             queue_detach_all(q, true);
@@ -314,8 +314,8 @@ void queue_table_close(struct queue_table *t)
                 log_close(q->log);
             queue_free(q);
         }
-    if (awaited && t->options.opened != NULL)
-        t->options.opened(t->options.arg);
+    if (awaited)
+        queue_wake_waiters(t);
     t->flush_error = 0;
     mutex_lock(&t->hw_mutex);
     t->hw_told = false;
@@ -397,10 +397,7 @@ static void tick_queue(struct queue *q, int64_t now_ms)
     queue_expire(q, now_ms);
     if (q->adjusting)
         queue_adjust(q);
-    if (q->ending && (uint32_t)(now_ms / 1000) - q->ended_s >= QUEUE_END_AGAIN_S) {
-        q->ending = false; /* the topology had no controller, say */
-        queue_end_if_unused(q);
-    }
+    queue_deletion_tick(q, now_ms);
     if (may_expire(q) && q->unused_since + q->spec.expires_ms <= now_ms)
         queue_end(q, QUEUE_END_EXPIRED);
     if (q->waiter != NULL && !q->wait_cold && q->reserve_end == 0) {
@@ -561,6 +558,8 @@ bool queue_delete(struct queue_table *t, uint64_t id)
         delete_unopened(t, id);
         return false;
     }
+    if (queue_has_ended(q) || q->deletion_polls)
+        queue_wake_waiters(t);
     queue_detach_all(q, false);
     queue_checkpoint_forget(q);
     unlink_queue(t, q);

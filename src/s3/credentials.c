@@ -1,5 +1,6 @@
 /* Finds the credentials for a request. Instance metadata is never queried: it is not a configured endpoint. */
 #include <ctype.h>
+#include <jansson.h>
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -10,7 +11,7 @@
 #include "base/user_text.h"
 #include "s3/private.h"
 
-enum { FILE_MAX = 1 << 20, RENEWAL_RETRY_S = 60 };
+enum { FILE_MAX = 1 << 20, RENEWAL_RETRY_S = 60, DEFAULT_LIFETIME_S = 900 };
 
 static struct slice trimmed(struct slice s)
 {
@@ -21,17 +22,22 @@ static struct slice trimmed(struct slice s)
     return s;
 }
 
+static bool has_control_character(struct slice s)
+{
+    for (size_t i = 0; i < s.len; i++)
+        if (iscntrl(s.data[i]))
+            return true;
+    return false;
+}
+
 /* False: it does not fit, or cannot be in a header. */
 static bool copy_field(char *to, size_t size, struct slice value)
 {
     value = trimmed(value);
-    if (value.len >= size)
+    if (value.len >= size || has_control_character(value))
         return false;
-    for (size_t i = 0; i < value.len; i++) {
-        if (iscntrl(value.data[i]))
-            return false;
-        to[i] = (char)value.data[i];
-    }
+    if (value.len != 0)
+        memcpy(to, value.data, value.len);
     to[value.len] = '\0';
     return true;
 }
@@ -133,6 +139,64 @@ static int from_file(const char *path, struct s3_credentials *ret, struct buf *w
     return err;
 }
 
+/* ---- temporary credentials ---- */
+
+struct role {
+    struct s3_credentials credentials;
+    int64_t expiry_s;
+};
+
+typedef int fetch_role_fn(struct s3 *s, uint64_t deadline_us, struct role *ret, struct buf *why);
+
+static int exchange(struct s3 *s, struct s3_exchange *x, struct buf *why)
+{
+    int err;
+
+    x->response_max = S3_DOCUMENT_MAX;
+    err = s3_http(s, x, why);
+    if (err == 0)
+        err = s3_status_error(x->status, buf_slice(x->response), why);
+    return err == ERR_NOT_FOUND ? ERR_ACCESS : err;
+}
+
+static int lacks_credentials(struct buf *why)
+{
+    buf_put_str(why, "the response has no credentials");
+    return ERR_MALFORMED;
+}
+
+/* Credentials are renewed after half of their lifetime, and used until they expire if that fails. */
+static int from_role(struct s3 *s, fetch_role_fn *fetch, const char *source, uint64_t deadline_us,
+                     struct s3_credentials *ret, struct buf *why)
+{
+    int64_t now_s = clock_wall_ms() / 1000;
+    struct buf failure = {0};
+    bool expired, renews;
+    struct role role;
+    int err;
+
+    mutex_lock(&s->lock);
+    expired = now_s >= s->role_expiry_s;
+    renews = expired || now_s >= s->role_renewal_s;
+    if (renews)
+        s->role_renewal_s = now_s + MIN_OF((s->role_expiry_s - now_s) / 2, (int64_t)RENEWAL_RETRY_S);
+    mutex_unlock(&s->lock);
+    /* An early renewal leaves half of the time for the request. */
+    err = renews ? fetch(s, expired ? deadline_us : (clock_mono_us() + deadline_us) / 2, &role, &failure) : 0;
+    if (err != 0 && expired)
+        buf_printf(why, "cannot use %s: %s", source, s3_text(&failure));
+    buf_fini(&failure);
+    mutex_lock(&s->lock);
+    if (renews && err == 0) {
+        s->role = role.credentials;
+        s->role_expiry_s = role.expiry_s;
+        s->role_renewal_s = (now_s + role.expiry_s) / 2;
+    }
+    *ret = s->role;
+    mutex_unlock(&s->lock);
+    return expired ? err : 0;
+}
+
 /* ---- web identity ---- */
 
 static int put_role_request(struct buf *form, struct buf *why)
@@ -152,70 +216,96 @@ static int put_role_request(struct buf *form, struct buf *why)
     return 0;
 }
 
-static int store_role(struct s3 *s, struct slice document, struct buf *why)
+static bool read_assumed_role(struct slice document, struct role *ret)
 {
-    struct s3_credentials c;
+    struct s3_credentials *c = &ret->credentials;
     char expiry[64];
 
-    if (!s3_xml_value(document, "AccessKeyId", c.id, sizeof(c.id)) ||
-        !s3_xml_value(document, "SecretAccessKey", c.secret, sizeof(c.secret)) ||
-        !s3_xml_value(document, "SessionToken", c.token, sizeof(c.token)) ||
-        !s3_xml_value(document, "Expiration", expiry, sizeof(expiry))) {
-        buf_put_str(why, "the response has no credentials");
-        return ERR_MALFORMED;
-    }
-    mutex_lock(&s->lock);
-    s->role = c;
-    s->role_expiry_s = s3_parse_time(expiry);
-    s->role_renewal_s = (clock_wall_ms() / 1000 + s->role_expiry_s) / 2;
-    mutex_unlock(&s->lock);
-    return 0;
+    if (!s3_xml_value(document, "AccessKeyId", c->id, sizeof(c->id)) ||
+        !s3_xml_value(document, "SecretAccessKey", c->secret, sizeof(c->secret)) ||
+        !s3_xml_value(document, "SessionToken", c->token, sizeof(c->token)) ||
+        !s3_xml_value(document, "Expiration", expiry, sizeof(expiry)))
+        return false;
+    ret->expiry_s = s3_parse_time(expiry);
+    return true;
 }
 
-static int assume_role(struct s3 *s, uint64_t deadline_us, struct buf *why)
+static int assume_role(struct s3 *s, uint64_t deadline_us, struct role *ret, struct buf *why)
 {
     struct buf form = {0}, response = {0};
     int err = put_role_request(&form, why);
-    struct s3_exchange x = {.method = "POST",
-                            .url = s->sts_endpoint,
-                            .body = buf_slice(&form),
-                            .deadline_us = deadline_us,
-                            .response_max = S3_DOCUMENT_MAX,
+    struct s3_exchange x = {"POST", s->sts_endpoint, .body = buf_slice(&form), .deadline_us = deadline_us,
                             .response = &response};
 
     if (err == 0)
-        err = s3_http(s, &x, why);
-    if (err == 0)
-        err = s3_status_error(x.status, buf_slice(&response), why);
-    if (err == 0)
-        err = store_role(s, buf_slice(&response), why);
+        err = exchange(s, &x, why);
+    if (err == 0 && !read_assumed_role(buf_slice(&response), ret))
+        err = lacks_credentials(why);
     buf_fini(&form);
     buf_fini(&response);
-    return err == ERR_NOT_FOUND ? ERR_ACCESS : err;
+    return err;
 }
 
-/* Credentials are renewed after half of their lifetime, and used until they expire if that fails. */
-static int from_web_identity(struct s3 *s, uint64_t deadline_us, struct s3_credentials *ret, struct buf *why)
-{
-    int64_t now_s = clock_wall_ms() / 1000;
-    struct buf failure = {0};
-    bool expired, renews;
-    int err;
+/* ---- ECS and EKS Pod Identity ---- */
 
-    mutex_lock(&s->lock);
-    expired = now_s >= s->role_expiry_s;
-    renews = expired || now_s >= s->role_renewal_s;
-    if (renews)
-        s->role_renewal_s = now_s + RENEWAL_RETRY_S;
-    mutex_unlock(&s->lock);
-    err = renews ? assume_role(s, deadline_us, &failure) : 0;
-    if (err != 0 && expired)
-        buf_printf(why, "cannot use the web identity token: %s", s3_text(&failure));
-    buf_fini(&failure);
-    mutex_lock(&s->lock);
-    *ret = s->role;
-    mutex_unlock(&s->lock);
-    return expired ? err : 0;
+/* The file is reread because its token rotates. */
+static int put_authorization(struct buf *headers, struct buf *why)
+{
+    const char *path = s3_env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", NULL);
+    char *text = NULL;
+    int err = path != NULL ? read_file(path, &text, why) : 0;
+    struct slice token =
+        trimmed(slice_str(text != NULL ? text : s3_env("AWS_CONTAINER_AUTHORIZATION_TOKEN", "")));
+
+    if (err == 0 && has_control_character(token)) {
+        buf_put_str(why, "the authorization token has a line break or another control character");
+        err = ERR_ACCESS;
+    }
+    if (err == 0 && token.len != 0)
+        buf_printf(headers, "authorization: %.*s\n", (int)token.len, (const char *)token.data);
+    mem_free(text);
+    return err;
+}
+
+static struct slice string_in(const json_t *object, const char *name)
+{
+    const char *value = json_string_value(json_object_get(object, name));
+
+    return slice_str(value != NULL ? value : "");
+}
+
+static bool read_container_role(struct slice document, struct role *ret)
+{
+    json_t *o = json_loadb((const char *)document.data, document.len, 0, NULL);
+    const char *expiry = json_string_value(json_object_get(o, "Expiration"));
+    bool valid = set_fields(&ret->credentials, string_in(o, "AccessKeyId"), string_in(o, "SecretAccessKey"),
+                            string_in(o, "Token"));
+
+    ret->expiry_s = expiry != NULL ? s3_parse_time(expiry) : clock_wall_ms() / 1000 + DEFAULT_LIFETIME_S;
+    json_decref(o);
+    return valid;
+}
+
+static int ask_container_agent(struct s3 *s, uint64_t deadline_us, struct role *ret, struct buf *why)
+{
+    char *url = s3_container_url(s3_env(S3_RELATIVE_URI, NULL), s3_env(S3_FULL_URI, NULL), why);
+    struct buf headers = {0}, response = {0};
+    int err = url == NULL ? ERR_ACCESS : put_authorization(&headers, why);
+    struct s3_exchange x = {"GET",
+                            url,
+                            buf_slice(&headers),
+                            .deadline_us = deadline_us,
+                            .bypasses_proxy = true,
+                            .response = &response};
+
+    if (err == 0)
+        err = exchange(s, &x, why);
+    if (err == 0 && !read_container_role(buf_slice(&response), ret))
+        err = lacks_credentials(why);
+    buf_fini(&headers);
+    buf_fini(&response);
+    mem_free(url);
+    return err;
 }
 
 int s3_credentials(struct s3 *s, uint64_t deadline_us, struct s3_credentials *ret, struct buf *why)
@@ -230,12 +320,14 @@ int s3_credentials(struct s3 *s, uint64_t deadline_us, struct s3_credentials *re
                    slice_str(s3_env("AWS_SESSION_TOKEN", ""))))
         return 0;
     if (s3_env("AWS_WEB_IDENTITY_TOKEN_FILE", NULL) != NULL)
-        return from_web_identity(s, deadline_us, ret, why);
+        return from_role(s, assume_role, "the web identity token", deadline_us, ret, why);
     snprintf(home_file, sizeof(home_file), "%s/.aws/credentials", s3_env("HOME", ""));
     if (shared_file != NULL || access(home_file, F_OK) == 0)
         return from_file(shared_file != NULL ? shared_file : home_file, ret, why);
-    buf_put_str(why, "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
-                     "AWS_SHARED_CREDENTIALS_FILE "
-                     "or AWS_WEB_IDENTITY_TOKEN_FILE");
+    if (s3_env(S3_RELATIVE_URI, s3_env(S3_FULL_URI, NULL)) != NULL)
+        return from_role(s, ask_container_agent, "the container's credentials", deadline_us, ret, why);
+    buf_put_str(
+        why, "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_SHARED_CREDENTIALS_FILE, "
+             "AWS_WEB_IDENTITY_TOKEN_FILE or " S3_FULL_URI);
     return ERR_ACCESS;
 }

@@ -5,6 +5,10 @@
 #include "s3/s3.h"
 
 enum { S3_DOCUMENT_MAX = 4 << 20, S3_IDLE_CONNECTIONS = 16, S3_TIME_TEXT = 17, S3_DIGEST_TEXT = 65 };
+enum { S3_UNTHROTTLED_BYTES = 64 << 10 };
+
+#define S3_RELATIVE_URI "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
+#define S3_FULL_URI "AWS_CONTAINER_CREDENTIALS_FULL_URI"
 
 struct s3_credentials {
     char id[256], secret[256], token[8192];
@@ -20,9 +24,9 @@ struct s3 {
     uint32_t timeout_ms;
     _Atomic bool cancelled;
     struct mutex lock;
-    void *idle[S3_IDLE_CONNECTIONS] GUARDED_BY(lock); /* owned libcurl handles */
+    void *idle[S3_IDLE_CONNECTIONS] GUARDED_BY(lock); /* owned libcurl multi handles */
     unsigned idle_count GUARDED_BY(lock);
-    struct s3_credentials role GUARDED_BY(lock); /* from a web identity token */
+    struct s3_credentials role GUARDED_BY(lock); /* temporary credentials */
     int64_t role_renewal_s GUARDED_BY(lock), role_expiry_s GUARDED_BY(lock);
 };
 
@@ -36,15 +40,18 @@ struct s3_exchange {
     struct slice body;
     uint64_t deadline_us;
     size_t response_max;
+    bool bypasses_proxy;
     struct buf *response;
     long status;
+    bool was_repeated;   /* on a second connection */
+    uint64_t sent_bytes; /* of the body */
 };
 /* One attempt. Returns 0 if there is a response, whatever its status. */
 int s3_http(struct s3 *s, struct s3_exchange *x, struct buf *why);
 void s3_http_close(struct s3 *s);
 
 /* ---- response.c ---- */
-/* Returns 0 for a successful status. */
+/* Returns 0 for a successful status, unless `body` is an error document. Do not pass the data of an object. */
 int s3_status_error(long status, struct slice body, struct buf *why);
 /* Copies the text of the first element with this name. False: there is none, or it does not fit. */
 bool s3_xml_value(struct slice document, const char *name, char *ret, size_t size);
@@ -58,6 +65,15 @@ int s3_credentials(struct s3 *s, uint64_t deadline_us, struct s3_credentials *re
 /* `text` is the result of user_text_read for `path`. */
 bool s3_parse_credentials(const char *path, struct slice text, const char *profile,
                           struct s3_credentials *ret, struct buf *why);
+
+/* ---- container_url.c ---- */
+/* The URL for the values of S3_RELATIVE_URI and S3_FULL_URI, of which one may be NULL. Owned; NULL: it is not
+ * allowed. Sends no request. */
+char *s3_container_url(const char *relative, const char *full, struct buf *why);
+
+/* ---- throttle.c ---- */
+/* Waits until that many bytes may be sent. ERR_CANCELLED. */
+int s3_throttle(struct s3 *s, uint64_t bytes);
 
 /* ---- signature.c: AWS Signature Version 4 ---- */
 struct s3_canonical {

@@ -11,7 +11,7 @@
 #include "s3/private.h"
 #include "sasl/base64.h"
 
-enum { RETRY_US = 50000, RETRY_MAX_US = 1000000, PROBE_MS = 2000, PARTIAL_CONTENT = 206 };
+enum { RETRY_US = 50000, RETRY_MAX_US = 1000000, PROBE_MS = 2000, OK = 200, PARTIAL_CONTENT = 206 };
 
 struct request {
     const char *method, *key;
@@ -21,6 +21,8 @@ struct request {
     size_t len;           /* of a range; 0: none */
     struct buf *response; /* may be NULL */
     uint32_t timeout_ms;  /* 0: s3.timeout */
+    size_t max;           /* of a response without a range, if that is above S3_DOCUMENT_MAX */
+    bool keeps_equal;     /* see s3_put_or_keep */
 };
 
 const char *s3_text(struct buf *b)
@@ -62,6 +64,8 @@ struct prepared {
     struct buf path, headers;
     char *url;
     char digest[S3_DIGEST_TEXT];
+    uint64_t unthrottled_bytes; /* what the throttle must grant before the next attempt */
+    bool may_have_arrived;      /* an attempt had no clear answer */
 };
 
 static void prepare(const struct s3 *s, const struct request *r, struct prepared *p)
@@ -100,6 +104,21 @@ static void put_signed_headers(const struct s3 *s, const struct request *r, stru
             credentials, out);
 }
 
+/* An object may contain anything, so an error document counts only where it cannot be the requested data. */
+static int check_response(const struct request *r, const struct s3_exchange *x, struct buf *why)
+{
+    bool gets_object = r->query == NULL && strcmp(r->method, "GET") == 0;
+    bool is_other_range =
+        r->len != 0 && (x->response->len != r->len || (r->pos != 0 && x->status != PARTIAL_CONTENT));
+    bool is_data = gets_object && (x->status == PARTIAL_CONTENT || (x->status == OK && !is_other_range));
+    int err = is_data ? 0 : s3_status_error(x->status, buf_slice(x->response), why);
+
+    if (err != 0 || !is_other_range)
+        return err;
+    buf_put_str(why, "the response is not the requested range");
+    return ERR_MALFORMED;
+}
+
 static int attempt(struct s3 *s, const struct request *r, struct prepared *p, uint64_t deadline_us,
                    struct buf *why)
 {
@@ -108,7 +127,7 @@ static int attempt(struct s3 *s, const struct request *r, struct prepared *p, ui
                             .url = p->url,
                             .body = r->body,
                             .deadline_us = deadline_us,
-                            .response_max = MAX_OF(r->len, (size_t)S3_DOCUMENT_MAX),
+                            .response_max = MAX_OF(r->len + r->max, (size_t)S3_DOCUMENT_MAX),
                             .response = r->response != NULL ? r->response : &discarded};
     struct s3_credentials credentials;
     int err = s->cancelled ? ERR_CANCELLED : s3_credentials(s, deadline_us, &credentials, why);
@@ -119,21 +138,43 @@ static int attempt(struct s3 *s, const struct request *r, struct prepared *p, ui
     x.headers = buf_slice(&headers);
     err = s3_http(s, &x, why);
     if (err == 0)
-        err = s3_status_error(x.status, buf_slice(x.response), why);
-    if (err == 0 && r->len != 0 &&
-        (x.response->len != r->len || (r->pos != 0 && x.status != PARTIAL_CONTENT))) {
-        buf_put_str(why, "the response is not the requested range");
-        err = ERR_MALFORMED;
-    }
+        err = check_response(r, &x, why);
+    p->unthrottled_bytes = x.sent_bytes;
+    p->may_have_arrived |= err == ERR_TIMEOUT || x.was_repeated;
     buf_fini(&headers);
     buf_fini(&discarded);
     return err;
 }
 
+/* The wait extends the deadline. */
+static int await_throttle(struct s3 *s, struct prepared *p, struct backoff *retry)
+{
+    uint64_t begun_us = clock_mono_us();
+    int err = s3_throttle(s, p->unthrottled_bytes);
+
+    p->unthrottled_bytes = 0;
+    retry->deadline_us += clock_mono_us() - begun_us;
+    return err;
+}
+
+static int run(struct s3 *s, const struct request *r, struct buf *why);
+
+static bool is_stored(struct s3 *s, const struct request *put)
+{
+    struct buf stored = {0}, ignored = {0};
+    const struct request get = {"GET", put->key, .response = &stored, .timeout_ms = put->timeout_ms,
+                                .max = put->body.len};
+    bool equal = run(s, &get, &ignored) == 0 && slice_eq(buf_slice(&stored), put->body);
+
+    buf_fini(&stored);
+    buf_fini(&ignored);
+    return equal;
+}
+
 static int run(struct s3 *s, const struct request *r, struct buf *why)
 {
     struct backoff retry = {0};
-    struct prepared p = {0};
+    struct prepared p = {.unthrottled_bytes = r->body.len};
     struct buf reason = {0};
     int err;
 
@@ -143,13 +184,18 @@ static int run(struct s3 *s, const struct request *r, struct buf *why)
     do {
         size_t earlier = reason.len;
 
-        err = attempt(s, r, &p, retry.deadline_us, &reason);
+        err = await_throttle(s, &p, &retry);
+        if (err == 0)
+            err = attempt(s, r, &p, retry.deadline_us, &reason);
         if (earlier != 0 && err == ERR_TIMEOUT) /* the last attempt may only have been cut short */
             reason.len = earlier;
         else if (earlier != 0)
             buf_consume(&reason, earlier);
     } while (err == ERR_TIMEOUT && backoff_sleep(&retry, RETRY_US, RETRY_MAX_US) &&
              clock_mono_us() < retry.deadline_us);
+    if (err == ERR_ACCESS && r->body.data != NULL && (p.may_have_arrived || r->keeps_equal) &&
+        is_stored(s, r))
+        err = 0;
     if (err != 0)
         buf_printf(why, "%s s3://%s/%s%s: %s", r->query != NULL ? "LIST" : r->method, s->bucket, s->prefix,
                    r->key, reason.len != 0 ? s3_text(&reason) : err_text(err));
@@ -165,10 +211,23 @@ int s3_put(struct s3 *s, const char *key, struct slice body, struct buf *why)
     return run(s, &(struct request){"PUT", key, .body = body.len != 0 ? body : SLICE_LIT("")}, why);
 }
 
+int s3_put_or_keep(struct s3 *s, const char *key, struct slice body, struct buf *why)
+{
+    return run(
+        s, &(struct request){"PUT", key, .body = body.len != 0 ? body : SLICE_LIT(""), .keeps_equal = true},
+        why);
+}
+
 int s3_get(struct s3 *s, const char *key, uint64_t pos, size_t len, struct buf *out, struct buf *why)
 {
     buf_clear(out);
     return len == 0 ? 0 : run(s, &(struct request){"GET", key, .pos = pos, .len = len, .response = out}, why);
+}
+
+int s3_get_all(struct s3 *s, const char *key, size_t max, struct buf *out, struct buf *why)
+{
+    buf_clear(out);
+    return run(s, &(struct request){"GET", key, .response = out, .max = max}, why);
 }
 
 int s3_delete(struct s3 *s, const char *key, struct buf *why)
@@ -232,17 +291,36 @@ static void ignore_entry(const struct s3_entry *e, void *arg)
     (void)arg;
 }
 
+/* A refused deletion is an error only if the object can be overwritten: then a permission is missing. */
+static int probe_writes(struct s3 *s, const char *key, struct buf *why)
+{
+    struct request put = {"PUT", key, .body = SLICE_LIT("x"), .timeout_ms = PROBE_MS, .keeps_equal = true};
+    size_t len = why->len;
+    struct buf ignored = {0};
+    int err = run(s, &put, why);
+
+    if (err == 0)
+        err = run(s, &(struct request){"GET", key, .len = 1, .timeout_ms = PROBE_MS}, why);
+    if (err != 0)
+        return err;
+    err = run(s, &(struct request){"DELETE", key, .timeout_ms = PROBE_MS}, why);
+    put.keeps_equal = false;
+    if (err == ERR_ACCESS && run(s, &put, &ignored) == ERR_ACCESS) {
+        why->len = len;
+        err = 0;
+    }
+    buf_fini(&ignored);
+    return err;
+}
+
 /* It lists first, because some services create a missing bucket on PUT. */
 int s3_probe(struct s3 *s, const char *directory, bool writes, struct buf *why)
 {
     char *key = mem_printf("%sprobe", directory);
-    const struct request steps[] = {{"PUT", key, .body = SLICE_LIT("x"), .timeout_ms = PROBE_MS},
-                                    {"GET", key, .len = 1, .timeout_ms = PROBE_MS},
-                                    {"DELETE", key, .timeout_ms = PROBE_MS}};
     int err = list(s, (struct request){"GET", directory, .timeout_ms = PROBE_MS}, ignore_entry, NULL, why);
 
-    for (size_t i = 0; i < ARRAY_LEN(steps) && writes && err == 0; i++)
-        err = run(s, &steps[i], why);
+    if (err == 0 && writes)
+        err = probe_writes(s, key, why);
     mem_free(key);
     return err;
 }

@@ -49,22 +49,30 @@ static void on_doctype(void *parser, const char *name, const char *system, const
     XML_StopParser(((struct parser *)parser)->expat, XML_FALSE);
 }
 
+static bool parse(struct slice document, struct parser *p, XML_StartElementHandler start,
+                  XML_EndElementHandler end)
+{
+    bool valid;
+
+    while (document.len != 0 && isspace(document.data[0])) /* S3 sends spaces during a slow request */
+        document = slice_of(document.data + 1, document.len - 1);
+    p->expat = XML_ParserCreate(NULL);
+    CHECK(p->expat != NULL);
+    XML_SetUserData(p->expat, p);
+    XML_SetElementHandler(p->expat, start, end);
+    XML_SetCharacterDataHandler(p->expat, on_text);
+    XML_SetStartDoctypeDeclHandler(p->expat, on_doctype);
+    valid = document.len <= S3_DOCUMENT_MAX &&
+            XML_Parse(p->expat, (const char *)document.data, (int)document.len, XML_TRUE) == XML_STATUS_OK;
+    XML_ParserFree(p->expat);
+    buf_fini(&p->text);
+    return valid;
+}
+
 /* Calls `fn` at the end of each element. */
 static bool each_element(struct slice document, element_fn *fn, void *arg)
 {
-    struct parser p = {.expat = XML_ParserCreate(NULL), .fn = fn, .arg = arg};
-    bool valid;
-
-    CHECK(p.expat != NULL);
-    XML_SetUserData(p.expat, &p);
-    XML_SetElementHandler(p.expat, on_start, on_end);
-    XML_SetCharacterDataHandler(p.expat, on_text);
-    XML_SetStartDoctypeDeclHandler(p.expat, on_doctype);
-    valid = document.len <= S3_DOCUMENT_MAX &&
-            XML_Parse(p.expat, (const char *)document.data, (int)document.len, XML_TRUE) == XML_STATUS_OK;
-    XML_ParserFree(p.expat);
-    buf_fini(&p.text);
-    return valid;
+    return parse(document, &(struct parser){.fn = fn, .arg = arg}, on_start, on_end);
 }
 
 struct wanted {
@@ -113,6 +121,8 @@ static const struct {
     {"SignatureDoesNotMatch", ERR_ACCESS, "the secret access key is wrong"},
     {"RequestTimeTooSkewed", ERR_ACCESS, "the clock of this machine differs from the service's"},
     {"PermanentRedirect", ERR_ACCESS, "the bucket is in another region"},
+    {"OperationAborted", ERR_TIMEOUT, "a conflicting request is in progress"},
+    {"ConditionalRequestConflict", ERR_TIMEOUT, "a conflicting request is in progress"},
     {"RequestTimeout", ERR_TIMEOUT, "the request was too slow"},
     {"Throttling", ERR_TIMEOUT, "too many requests"},
     {"KMS.ThrottlingException", ERR_TIMEOUT, "too many requests"},
@@ -121,23 +131,42 @@ static const struct {
     {"XAmzContentSHA256Mismatch", ERR_TIMEOUT, "the data was corrupted in transit"},
 };
 
+static void on_root(void *parser, const char *name, const char **attributes)
+{
+    struct parser *p = parser;
+
+    (void)attributes;
+    *(bool *)p->arg = strcmp(name, "Error") == 0 || strcmp(name, "ErrorResponse") == 0; /* S3, STS */
+    XML_StopParser(p->expat, XML_FALSE);
+}
+
+static bool is_error_document(struct slice body)
+{
+    bool is_error = false;
+
+    (void)parse(body, &(struct parser){.arg = &is_error}, on_root, NULL);
+    return is_error;
+}
+
+/* The service may send the status 200 before a request fails. The AWS SDKs retry it like a 500. */
 int s3_status_error(long status, struct slice body, struct buf *why)
 {
+    bool failed_late = status / 100 == 2;
     char code[64], message[512];
 
-    if (status / 100 == 2)
+    if (failed_late && !is_error_document(body))
         return 0;
     (void)s3_xml_value(body, "Code", code, sizeof(code));
     for (size_t i = 0; i < ARRAY_LEN(known_errors); i++) {
         if (strcmp(code, known_errors[i].code) == 0) {
             buf_printf(why, "%s (%s)", known_errors[i].meaning, code);
-            return known_errors[i].err;
+            return failed_late ? ERR_TIMEOUT : known_errors[i].err;
         }
     }
     buf_printf(why, "HTTP status %ld%s%s", status, code[0] != '\0' ? " " : "", code);
     if (s3_xml_value(body, "Message", message, sizeof(message)))
         buf_printf(why, ": %s", message);
-    return status >= 500 || status == 408 || status == 409 || status == 429 ? ERR_TIMEOUT : ERR_ACCESS;
+    return failed_late || status >= 500 || status == 408 || status == 429 ? ERR_TIMEOUT : ERR_ACCESS;
 }
 
 /* ---- listings ---- */

@@ -25,10 +25,19 @@ int s3_open(const struct config *config, const char *bucket, const char *prefix,
 void s3_cancel(struct s3 *s);
 void s3_close(struct s3 *s); /* NULL is fine */
 
-/* The service verifies the body's checksum. */
+/* Limits the uploads of all clients in this process; 0: no limit. Any thread. A body above 64 KiB waits for its
+ * turn before it is sent, which does not count against its deadline. */
+void s3_set_upload_rate(uint64_t bytes_per_s);
+
+/* The service verifies the body's checksum. A bucket that forbids overwrites refuses a retry if the first attempt
+ * has arrived; that is a success. */
 int s3_put(struct s3 *s, const char *key, struct slice body, struct buf *why);
+/* The same, but it also succeeds if the bucket refuses to replace an older object with the same content. */
+int s3_put_or_keep(struct s3 *s, const char *key, struct slice body, struct buf *why);
 /* Replaces `out` with exactly `len` bytes from `pos`. */
 int s3_get(struct s3 *s, const char *key, uint64_t pos, size_t len, struct buf *out, struct buf *why);
+/* Replaces `out` with the whole object. ERR_MALFORMED if that is longer than `max`. */
+int s3_get_all(struct s3 *s, const char *key, size_t max, struct buf *out, struct buf *why);
 int s3_delete(struct s3 *s, const char *key, struct buf *why); /* a missing object is no error */
 
 struct s3_entry {
@@ -40,7 +49,8 @@ typedef void s3_entry_fn(const struct s3_entry *e, void *arg);
 /* Lists the objects and subdirectories of `directory`, which ends with a slash. `fn` may make requests. */
 int s3_list(struct s3 *s, const char *directory, s3_entry_fn *fn, void *arg, struct buf *why);
 
-/* Lists `directory`, with a short deadline. `writes`: it also writes, reads and deletes a small object there. */
+/* Lists `directory`, with a short deadline. `writes`: it also writes, reads and deletes a small object there.
+ * That one object stays if the bucket forbids overwrites and deletions. */
 int s3_probe(struct s3 *s, const char *directory, bool writes, struct buf *why);
 
 /* For keys: terminates the buffer without changing its length. */

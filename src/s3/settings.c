@@ -62,6 +62,14 @@ static char *endpoint_of(const struct s3 *s, const char *service, const char *cu
                                        strncmp(s->region, "cn-", 3) == 0 ? ".cn" : "");
 }
 
+/* A compatible service answers STS requests at its s3.endpoint, but Amazon's endpoints for S3 do not. */
+static const char *custom_sts_endpoint(const struct config *config)
+{
+    bool has_sts = config->s3_endpoint[0] != '\0' && strstr(config->s3_endpoint, ".amazonaws.com") == NULL;
+
+    return s3_env("AWS_ENDPOINT_URL_STS", s3_env("AWS_ENDPOINT_URL", has_sts ? config->s3_endpoint : NULL));
+}
+
 static bool set_endpoints(struct s3 *s, const struct config *config)
 {
     const char *custom =
@@ -75,7 +83,7 @@ static bool set_endpoints(struct s3 *s, const struct config *config)
         mem_printf("%.*s%s%s%.*s", (int)((const char *)host.data - endpoint), endpoint,
                    in_path ? "" : s->bucket, in_path ? "" : ".", (int)host.len, (const char *)host.data);
     s->bucket_path = in_path ? mem_printf("/%s", s->bucket) : mem_strdup("");
-    s->sts_endpoint = endpoint_of(s, "sts", s3_env("AWS_ENDPOINT_URL_STS", custom));
+    s->sts_endpoint = endpoint_of(s, "sts", custom_sts_endpoint(config));
     mem_free(endpoint);
     return host.len != 0 && authority_of(s->sts_endpoint).len != 0;
 }

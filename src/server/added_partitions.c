@@ -10,6 +10,7 @@
 #include "base/slots.h"
 #include "cluster/search/service.h"
 #include "cluster/topology/slot_map.h"
+#include "config/change.h"
 #include "partition/partition.h"
 #include "partition/slot_routing.h"
 #include "protocols/kafka/front.h"

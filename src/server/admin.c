@@ -25,14 +25,17 @@
 #include "server/cdc/capture.h"
 #include "server/cluster_listing.h"
 #include "server/internal.h"
+#include "server/tiering/tiering.h"
 #include "server/topic_backed_streams.h"
 #include "server/pops/pops.h"
 #include "server/topic_to_keys/sink.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
 
-/* A change may wait for a majority or for a snapshot; the verbs that look are wanted just then, so they have a thread of their own. So have the steps of a backup, between which partitions stand still. */
-enum lane_name { LOOKS, CHANGES, BACKUP, LANES };
+/* A change may wait for a majority or for a snapshot; the verbs that look are wanted just then, so they have a thread of their own. So have the steps of a backup, between which partitions stand still.
+ * The tier subcommands wait for the bucket, which must not delay a promotion or any other change. */
+enum lane_name { LOOKS, CHANGES, BACKUP, TIER, LANES };
+static const char *const lane_threads[LANES] = {"admin-looks", "admin", "admin-backup", "admin-tier"};
 
 struct lane {
     struct admin *admin;
@@ -190,6 +193,11 @@ static const struct verb {
     {{"link", "release"}, 0, 1, true, false, .handle = admin_link_release},
     {{"link", "rejoin"}, 1, 3, true, false, .handle = admin_link_rejoin},
     {{"link", "delete"}, 1, 1, true, false, .handle = admin_link_delete},
+    {{"tier", "list"}, 0, 0, true, false, .handle = admin_tier_list},
+    {{"tier", "claims"}, 0, 0, true, false, .handle = admin_tier_claims},
+    {{"tier", "restore"}, 1, 5, true, false, .handle = admin_tier_restore},
+    {{"tier", "release"}, 1, 2, true, false, .handle = admin_tier_release},
+    {{"tier", "erase"}, 0, 1, true, false, .handle = admin_tier_erase},
     {{"backup"}, 1, 6, true, false, .handle = NULL},
     {{"snapshot"}, 0, 0, true, false, .handle = admin_snapshot},
     {{"shutdown"}, 0, 1, true, true, .handle = admin_shutdown},
@@ -231,6 +239,8 @@ static const char *name_of(const struct verb *v, char text[VERB_NAME_MAX])
 static bool is_about_rules(struct slice first_word)
 {
     if (slice_ieq(first_word, "backup")) /* it has the hashes of all passwords */
+        return true;
+    if (slice_ieq(first_word, "tier")) /* it exposes and deletes the topics of other clusters */
         return true;
     if (slice_ieq(first_word, "link")) /* it replaces all users and data */
         return true;
@@ -418,6 +428,32 @@ static void restrict_findings(struct admin *a, const struct resp_admin_call *cal
         findings_choose_texts(result, is_allowed(a, call, &(struct verb){.words = {"why"}}, &by_rule));
 }
 
+/* Whether the subcommand lists, changes or looks up objects of the topology (rule 17, metadata). */
+static bool is_about_objects(const struct verb *v)
+{
+    static const char *const nouns[] = {"acl",    "binding", "cdc",        "consumers",       "definitions", "exchange", "federation", "groups", "limit", "operator-policy",
+                                        "permission", "policy",  "queue", "queues", "shovel", "topics", "user", "vhost"};
+
+    for (size_t i = 0; i < ARRAY_LEN(nouns); i++)
+        if (strcmp(v->words[0], nouns[i]) == 0)
+            return true;
+    return (strcmp(v->words[0], "keys") == 0 && v->handle != admin_keys_mode) || v->handle == admin_check_lag || v->handle == admin_check_backlog;
+}
+
+/* A node that is cut off still describes an object that it knows, and marks what it cannot tell. */
+static bool shows_one_object(const struct verb *v)
+{
+    return v->handle == admin_queue_details || v->handle == admin_topic_partitions || v->handle == admin_topic_records;
+}
+
+/* `cluster recover` runs on the control worker, which starts after the first clients are served. */
+static bool is_started_for(struct server *s, const struct verb *v)
+{
+    if (v->handle == admin_cluster_recover && server_is_clustered(s))
+        return __atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE);
+    return v->early || __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY;
+}
+
 /* On false, the reason is in call->answer. */
 static bool write_result(struct server *s, const struct verb *v, struct resp_admin_call *call, unsigned words, bool all_nodes, struct spool *out)
 {
@@ -438,7 +474,7 @@ static void run(struct admin *a, struct resp_admin_call *call)
 {
     unsigned words = 0;
     const struct verb *v = find_verb(call, &words);
-    bool by_rule = false, all_nodes;
+    bool by_rule = false, all_nodes, outdated;
     unsigned count;
     struct spool out = {.server = a->server};
 
@@ -468,7 +504,7 @@ static void run(struct admin *a, struct resp_admin_call *call)
         fail(call, ERR_ACCESS, "log in as a user whose ACLs allow this for the topic (gomsgctl -u NAME), or use the control socket");
         return;
     }
-    if (!v->early && __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) != SERVER_READY) {
+    if (!is_started_for(a->server, v)) {
         fail(call, ERR_AGAIN, "the node is recovering");
         return;
     }
@@ -481,7 +517,12 @@ static void run(struct admin *a, struct resp_admin_call *call)
         call->err = backups_step(a->backups, call->argc - words, call->argv + words, &call->answer);
         return;
     }
-    if (!write_result(a->server, v, call, words, all_nodes, &out)) {
+    outdated = is_about_objects(v) && !server_await_current_view(a->server, v->changes);
+    if ((outdated && !shows_one_object(v)) || !write_result(a->server, v, call, words, all_nodes, &out)) {
+        if (outdated) {
+            buf_clear(&call->answer);
+            fail(call, ERR_NO_LEASE, VIEW_OUTDATED);
+        }
         call->err = call->err != 0 ? call->err : ERR_INVALID;
         spool_fini(&out);
         return;
@@ -562,13 +603,23 @@ static void *admin_thread(void *arg)
     }
 }
 
+static enum lane_name lane_of(const struct verb *v)
+{
+    if (v == NULL)
+        return LOOKS;
+    if (is_backup(v))
+        return BACKUP;
+    if (strcmp(v->words[0], "tier") == 0)
+        return TIER;
+    /* The node can be ended whatever another change waits for. */
+    return v->changes && v->handle != admin_shutdown ? CHANGES : LOOKS;
+}
+
 void admin_submit(void *arg, struct resp_admin_call *call)
 {
     struct admin *a = arg;
     unsigned words;
-    const struct verb *v = find_verb(call, &words);
-    /* The node can be ended whatever another change waits for. */
-    struct lane *l = &a->lanes[v != NULL && is_backup(v) ? BACKUP : v != NULL && v->changes && v->handle != admin_shutdown ? CHANGES : LOOKS];
+    struct lane *l = &a->lanes[lane_of(find_verb(call, &words))];
 
     MAGIC_CHECK(a, ADMIN_MAGIC);
     call->mail.next = NULL;
@@ -600,8 +651,7 @@ struct admin *admin_new(struct server *s)
         l->admin = a;
         l->tail = &l->head;
         CHECK(pthread_cond_init(&l->news, NULL) == 0);
-        CHECK(thread_start(&l->thread, i == CHANGES ? "admin" : i == BACKUP ? "admin-backup" : "admin-looks",
-                           admin_thread, l) == 0);
+        CHECK(thread_start(&l->thread, lane_threads[i], admin_thread, l) == 0);
     }
     return a;
 }

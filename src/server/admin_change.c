@@ -11,9 +11,11 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/login/scram_verifiers.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/object.h"
+#include "config/change.h"
 #include "protocols/resp/acl/acl_rules.h"
 #include "protocols/resp/resp.h"
 #include "server/internal.h"
@@ -337,7 +339,7 @@ static json_t *add_user(struct server *s, struct slice name, struct slice passwo
     known = topo_user_find(topology_pin(s->topology), name) != NULL;
     topology_unpin(s->topology);
     err = put_user(s, name, password, tags, known && keep_tags ? KEEPS_TAGS : KEEPS_NOTHING);
-    if (err == 0 && !known) {
+    if (err == 0 && !known && !user_tags_only_monitor(tags)) {
         err = put_permission(s, name, SLICE_LIT("/"), everything);
         if (err == ERR_NOT_FOUND) /* the default virtual host was deleted */
             err = 0;
@@ -388,13 +390,17 @@ json_t *admin_user_external(struct server *s, unsigned argc, const struct slice 
 /* Whether a user is enabled is the first of its rules, as in Redis. */
 static json_t *switch_user(struct server *s, struct slice name, const char *rule, struct buf *why)
 {
-    const struct topo_user *u = topo_user_find(topology_pin(s->topology), name);
+    const struct topology *v = topology_pin(s->topology);
+    const struct topo_user *u = topo_user_find(v, name);
     struct topology_proposal p = {0};
     struct buf text = {0};
     struct acl_rules r;
 
     if (u != NULL) {
-        acl_rules_read(&r, u->rules.len != 0 ? u->rules : slice_str(u->confined ? ACL_OF_CONFINED : ACL_OF_OTHERS));
+        if (u->rules.len == 0 && slice_eq(name, ACCESS_REDIS_ANONYMOUS))
+            acl_rules_read(&r, slice_str(u->confined ? ACL_OF_CONFINED : ACL_OF_PROTECTED_DEFAULT));
+        else
+            (void)acl_rules_of(&r, v, name);
         (void)acl_rules_change(&r, slice_str(rule));
         acl_rules_write(&r, &text);
         topo_cmd_user_rules(&p.command, name, u->rules, buf_slice(&text), true);

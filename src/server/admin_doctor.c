@@ -371,7 +371,7 @@ static void check_databases(struct server *s, json_t *out)
     if (hidden.keys == 0)
         return;
     snprintf(advice, sizeof(advice), "raise %s to %u", hidden.option, hidden.needed);
-    find(out, "settings", WARN, advice, "keys in databases that clients cannot select: %llu",
+    find(out, "settings", WARN, advice, "keys in databases beyond the configured number: %llu",
          (unsigned long long)hidden.keys);
 }
 
@@ -392,7 +392,7 @@ static void check_settings(struct server *s, json_t *out)
     if (config_has_open_listener(s->config))
         find(out, "settings", WARN, "keep the ports behind a firewall", "security.listeners admits remote clients without authentication");
     if (s->bus != NULL && s->config->cluster_secret[0] == '\0')
-        find(out, "settings", WARN, "set cluster.secret, the same on every node", "nodes do not have to prove that they belong to this cluster");
+        find(out, "settings", WARN, "set cluster.secret, the same on every node", "nodes do not have to prove that they belong to this cluster, and their traffic is not encrypted");
 }
 
 static void check_key_layout(struct server *s, json_t *out)

@@ -9,6 +9,7 @@
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
+#include "cluster/topology/hold_epoch.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/tiered_topics.h"
 #include "cluster/topology/topic_move.h"
@@ -18,9 +19,11 @@
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/resp/resp.h"
 #include "queue/dead_letters.h"
+#include "cluster/topology/acl/rule.h"
 #include "server/cdc/capture.h"
 #include "server/internal.h"
 #include "server/link/link.h"
+#include "server/loopback_trust.h"
 #include "server/monitor/monitor.h"
 #include "server/outbox/outbox.h"
 #include "server/topic_backed_streams.h"
@@ -63,9 +66,13 @@ static void let_letters_leave(struct partition_guard *g, uint64_t id, const stru
         usleep(1000);
         partition_enter_background(p, PARTITION_NO_KEYS, g);
     }
-    if (q != NULL && !topo_queue_is_hidden(declared) && queue_relay_pending(q) != 0)
-        DIAG_EVERY(DIAG_WARN, "amqp: undelivered dead letters are deleted with their queue", "queue_id=%llu messages=%llu",
-                   (unsigned long long)id, (unsigned long long)queue_relay_pending(q));
+    if (q == NULL || topo_queue_is_hidden(declared) || queue_relay_pending(q) == 0)
+        return;
+    metrics_add(METRIC_LETTERS_DROPPED, queue_relay_pending(q));
+    DIAG_EVERY(DIAG_WARN, "amqp: undelivered dead letters are deleted with their queue",
+               "vhost=\"%.*s\" queue=\"%.*s\" queue_id=%llu messages=%llu", (int)declared->vhost.len,
+               (const char *)declared->vhost.data, (int)declared->name.len, (const char *)declared->name.data,
+               (unsigned long long)id, (unsigned long long)queue_relay_pending(q));
 }
 
 /* A standby may get a deleted object's id again from its source, so a deletion that is replayed at startup must
@@ -147,7 +154,11 @@ void server_topology_changed(void *arg, const struct topology_change *c)
     case TOPO_USER_CHANGED:
         state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
         if (state == SERVER_RECOVERING || state == SERVER_READY) { /* the workers run */
+            loopback_trust_update(s, state == SERVER_READY);
+            if (c->id == TOPO_USER_IS_GONE)
+                logins_user_deleted(s->logins, c->name);
             logins_users_changed(s->logins); /* heard when the next returns */
+            amqp_front_rights_changed(s->amqp);
             resp_front_users_changed(s->resp, false);
         }
         break;
@@ -215,9 +226,29 @@ static bool guard_leadership(struct server *s, uint64_t queue_id, uint32_t parti
     bool leads = record == NULL || record->leader == topology_node_id(s->topology);
 
     if (record != NULL)
-        topo_cmd_guard_leader(out, v, partition, topology_node_id(s->topology));
+        topo_cmd_guard_epoch(out, partition, partition_epoch(partitions_get(s->partitions, partition)));
     topology_unpin(s->topology);
     return leads;
+}
+
+/* The topology may be closed then. */
+static bool has_left_cluster(struct server *s)
+{
+    return server_is_clustered(s) && __atomic_load_n(&s->bus, __ATOMIC_ACQUIRE) == NULL;
+}
+
+bool server_end_hold_epoch(void *arg, uint64_t queue_id, uint32_t hold_epoch)
+{
+    struct server *s = arg;
+    bool exists;
+
+    if (has_left_cluster(s) || !topology_end_hold_epoch(s->topology, hold_epoch))
+        return false;
+    exists = topo_queue_by_id(topology_pin(s->topology), queue_id) != NULL; /* the deletion may have been first */
+    topology_unpin(s->topology);
+    if (exists)
+        diag(DIAG_WARN, "amqp: an interrupted deletion with if-empty was cancelled", "queue=%llu", (unsigned long long)queue_id);
+    return exists;
 }
 
 void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition)
@@ -232,9 +263,7 @@ void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition)
         mem_free(d);
         return;
     }
-    /* Without a bus the node has left the cluster, and the topology may be closed. */
-    if (server_is_clustered(s) &&
-        (__atomic_load_n(&s->bus, __ATOMIC_ACQUIRE) == NULL || !guard_leadership(s, queue_id, partition, &p->command))) {
+    if (has_left_cluster(s) || (server_is_clustered(s) && !guard_leadership(s, queue_id, partition, &p->command))) {
         ended_done(p);
         return;
     }

@@ -27,6 +27,7 @@
 #include "cluster/topology/identity.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "io/periodic.h"
+#include "io/tls.h"
 #include "log/effect.h"
 #include "log/partition_usage.h"
 #include "metrics/metrics.h"
@@ -138,7 +139,7 @@ int server_open_bus(struct server *s)
         .secret = s->config->cluster_secret,
         .former_secret = s->config->cluster_former_secret,
         .tls = s->config->cluster_tls == CONFIG_BUS_TLS_OFF ? NULL : s->tls,
-        .plain_too = s->config->cluster_tls == CONFIG_BUS_TLS_OPTIONAL,
+        .tls_optional = s->config->cluster_tls == CONFIG_BUS_TLS_OPTIONAL,
         .total_partitions = (uint32_t)s->config->cluster_total_partitions,
         .level_min = FEATURE_LEVEL_MIN,
         .level_max = EFFECT_LEVEL_MAX,
@@ -158,6 +159,8 @@ int server_open_bus(struct server *s)
     s->internal->awaits_upgrade = id.level > 1 && id.level < FEATURE_LEVEL_MIN; /* a new node has level 1 */
     /* As a node that joins says it to the controller. */
     o.advertise = advertise = advertise != NULL ? advertise : server_bus_address(s);
+    for (unsigned i = 0; i < ARRAY_LEN(o.keys); i++)
+        o.keys[i] = s->internal->bus_keys[i] = tls_new_psk(s->config->tls_kernel != 0);
     err = bus_open(&o, &s->bus);
     mem_free(advertise);
     if (err < 0) {

@@ -8,6 +8,15 @@
 #include "server/common/spool.h"
 
 /* The state that the subfolders do not see. */
+/* cluster_options.c */
+struct cluster_options {
+    struct mutex lock; /* held while a view's options are adopted */
+    bool had_shared_parameters; /* control worker: shared_parameters_apply at the last view */
+    uint64_t process;  /* random; marks the node options that this process proposes */
+    uint64_t last_number;             /* atomic: of those options */
+    uint64_t adopted[CONFIG_OPTIONS]; /* under the lock: the number of each one's last value */
+};
+
 struct server_internal {
     struct connectivity *connectivity; /* owned; NULL on a standalone node */
     struct server *server;   /* borrowed */
@@ -17,6 +26,7 @@ struct server_internal {
     bool replicating, members_run; /* atomic: they were started */
     struct forward *forward; /* owned */
     struct http *http;
+    struct tls *bus_keys[2]; /* owned; NULL on a standalone node */
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */
     struct mutex ending_lock;
@@ -44,12 +54,12 @@ struct server_internal {
     const void *shared_root;
     uint32_t shared_factor, shared_min_insync;
     uint64_t shared_settled_us;
-    struct mutex pending_options_lock; /* held while a cluster-wide option is stored */
-    struct option_change *pending_options GUARDED_BY(pending_options_lock); /* borrowed; one per option */
+    struct cluster_options options;
     struct standby_placement standby_placement;
     uint32_t databases_checked; /* atomic: the number of databases at the last hidden_databases_warn */
     uint64_t memory_there; /* what the machine or the cgroup has */
     struct sentinel_listeners *sentinel; /* owned */
+    struct replica_listeners *replicas;  /* owned; NULL on a standalone node */
     struct io_timer memory_timer;
     bool told_memory; /* worker 0's: that memory is short */
 };
@@ -102,7 +112,9 @@ enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopb
 /* ---- cluster_options.c: options that all nodes have alike ----------------------------------------------------------------------- */
 void server_adopt_stored_defaults(struct server *s); /* at the start, and then on the control worker */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */
-config_share_fn server_share_option; /* any thread */
+void server_share_options(struct server *s); /* before the topology starts */
+/* Publishes the options of the newest view as one change. Any thread. */
+void server_adopt_options(struct server *s);
 
 /* sweep.c: moves to trash/ the logs of queues and topics that the topology does not know. After recovery, before anything can be declared. */
 void server_sweep_logs(struct log_store *logs, struct topology_store *topology);
@@ -176,6 +188,8 @@ void server_topology_changed(void *arg, const struct topology_change *change); /
 
 /* A partitions_options.queue_ended: proposes the queue's deletion. Under the partition's lock. */
 void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition);
+/* A partitions_options.end_hold_epoch. */
+bool server_end_hold_epoch(void *arg, uint64_t queue_id, uint32_t hold_epoch);
 /* A partitions_options.queue_claims. */
 void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened);

@@ -18,6 +18,7 @@
 #include "server/internal.h"
 #include "server/monitor/monitor.h"
 #include "server/readiness.h"
+#include "server/replica_listeners.h"
 #include "server/sentinel_listeners.h"
 
 void server_listen_failed(const char *protocol, bool tls, const char *address, int err)
@@ -41,6 +42,11 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
                holder != NULL ? holder : advice);
 #undef FIELDS
     mem_free(holder);
+}
+
+char *listener_join_address(const char *host, unsigned port)
+{
+    return mem_printf(host[0] != '[' && strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
 }
 
 void server_add_listener(struct server *s, struct listener *l, const char *protocol, bool tls)
@@ -201,6 +207,7 @@ int server_open_http(struct server *s)
     o.policy = config_policy_of(s->config, "http", true, NULL);
     o.metrics_address =
         s->config->http_metrics_listen.count == 0 ? NULL : s->config->http_metrics_listen.items[0];
+    o.advertised = s->config->http_advertise;
     o.ret_failed = &failed;
     o.object_metrics = monitor_render_objects;
     o.admit = api_admit;
@@ -230,7 +237,7 @@ void server_set_resp_max_connections(struct server *s)
         const char *protocol = s->listeners[i].protocol;
 
         if (strcmp(protocol, "resp") == 0 || strcmp(protocol, "forward") == 0 ||
-            strcmp(protocol, "sentinel") == 0)
+            strcmp(protocol, "sentinel") == 0 || strcmp(protocol, "replica") == 0)
             listener_set_max_connections(s->listeners[i].listener,
                                          (uint32_t)CONFIG_GET(s->config, resp_max_connections));
     }
@@ -251,6 +258,7 @@ uint64_t server_refused_resp(void *arg)
 static int close_listeners(struct server *s)
 {
     sentinel_listeners_stop(s);
+    replica_listeners_stop(s);
     for (unsigned i = 0; i < s->listener_count; i++)
         listener_close(s->listeners[i].listener);
     return 0;

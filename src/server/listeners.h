@@ -14,6 +14,7 @@ int server_open_kafka_and_amqp(struct server *s);
 void server_close_listeners(struct server *s); /* all but HTTP */
 
 /* Registers a listener for server_close_listeners. Before the workers start, or on worker 0. */
+char *listener_join_address(const char *host, unsigned port); /* the caller frees it */
 void server_add_listener(struct server *s, struct listener *l, const char *protocol, bool tls);
 /* Logs the error, with the process that holds the port if it is known. */
 void server_listen_failed(const char *protocol, bool tls, const char *address, int err);

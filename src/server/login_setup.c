@@ -21,8 +21,11 @@ static bool is_open(const struct config *c, const char *protocol)
 
 void server_set_logins(struct server *s)
 {
+    static struct mutex setting = {
+        .m = PTHREAD_MUTEX_INITIALIZER}; /* the last caller stores the newest values */
     const struct config *c = s->config;
 
+    mutex_lock(&setting);
     logins_set(s->logins, &(struct login_settings){
                               .allow_unauthenticated = config_allows_unauthenticated(c),
                               .open_redis = is_open(c, "redis"),
@@ -30,12 +33,13 @@ void server_set_logins(struct server *s)
                               .open_metrics = is_open(c, "metrics"),
                               .open_guest = config_guest_is_open(c),
                               .development = c->security_development != 0,
-                              .distrust_loopback = CONFIG_GET(c, security_trust_loopback) == 0,
+                              .loopback = server_loopback_trust(s),
                               .timeout_ms = (uint32_t)CONFIG_GET(c, security_login_timeout_ms),
                               .pending_max = (uint32_t)CONFIG_GET(c, security_max_pending_logins),
                               .failures_per_s = (uint32_t)CONFIG_GET(c, security_login_failure_rate),
                               .user_connections_max = (uint32_t)CONFIG_GET(c, security_max_user_connections),
                           });
+    mutex_unlock(&setting);
 }
 
 int server_read_token_keys(struct server *s)
@@ -164,7 +168,7 @@ enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopb
     /* There are no users yet, or their declared passwords are not in force. */
     if (state == SERVER_STARTING || (state == SERVER_RECOVERING && s->config->node_definitions.count != 0)) {
         bool open = config_allows_unauthenticated(s->config) || (is_open(s->config, "metrics") && !private) ||
-                    (from_loopback && CONFIG_GET(s->config, security_trust_loopback) != 0);
+                    (from_loopback && server_trusts_http_loopback(s));
 
         return open ? HTTP_ALLOWED : HTTP_NOT_YET;
     }

@@ -12,6 +12,7 @@ libserver_a_SOURCES = \
 	%D%/listeners.c %D%/listeners.h %D%/readiness.c %D%/readiness.h \
 	%D%/no_effect_settings.c %D%/no_effect_settings.h \
 	%D%/out_of_range_db_warning.c %D%/out_of_range_db_warning.h \
+	%D%/node_setting.c %D%/node_setting.h %D%/replica_listeners.c %D%/replica_listeners.h \
 	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \
 	%D%/admin/admin_amqp_change.c %D%/admin/admin_amqp_list.c %D%/admin/admin_topic_delete.c \
@@ -74,7 +75,7 @@ libserver_a_SOURCES += \
 	%D%/shovel/federated_queue.c %D%/shovel/headers.c %D%/shovel/headers.h %D%/shovel/manager.c \
 	%D%/shovel/plan.c %D%/shovel/plan.h %D%/shovel/rights.c %D%/shovel/rights.h %D%/shovel/settings.c \
 	%D%/shovel/settings.def %D%/shovel/settings.h %D%/shovel/shovel.h %D%/shovel/status.c \
-	%D%/shovel/encryption.c %D%/shovel/encryption.h %D%/shovel/reencrypt.c \
+	%D%/shovel/encryption.c %D%/shovel/encryption.h %D%/shovel/reencrypt.c %D%/shovel/redact.c %D%/shovel/redact.h \
 	%D%/shovel/stored.c %D%/shovel/stored.h %D%/shovel/subcommands.c %D%/shovel/task.c %D%/shovel/task.h \
 	%D%/shovel/transfer.c %D%/shovel/uri.c %D%/shovel/uri.h %D%/api/shovels.c %D%/common/json_table.c \
 	%D%/common/json_table.h
@@ -83,22 +84,23 @@ sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c
 # Crash reports name functions from the dynamic symbol table, which stripping keeps.
 gomsgd_LDFLAGS = $(AM_LDFLAGS) -rdynamic
-GOMSGD_LIBS = libserver.a libbackup.a libs3.a libamqp.a libkafka.a libresp.a libhttp.a libsearchservice.a libsearch.a librpc.a liblogin.a libsasl.a libmember.a libreplicate.a libwan.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
+GOMSGD_LIBS = libserver.a libbackup.a libbucket.a libs3.a libamqp.a libkafka.a libresp.a libhttp.a libsearchservice.a libsearch.a librpc.a liblogin.a libsasl.a libmember.a libreplicate.a libwan.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
 	libkv.a librdb.a liblog.a libio.a libmetrics.a libconfig.a libbase.a libversion.a \
 	$(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS) $(YAML_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(EXPAT_LIBS) $(SEARCH_LIBS) $(MICROHTTPD_LIBS)
 gomsgd_LDADD = $(GOMSGD_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread -lm
 libserver_a_SOURCES += \
 	%D%/link/create.c %D%/link/follow.c %D%/link/link.c %D%/link/link.h %D%/link/nodes.c %D%/link/peer.c \
 	%D%/link/private.h %D%/link/serve_nodes.c %D%/link/serve_peer.c %D%/link/status.c %D%/link/switch.c \
-	%D%/link/hold_consumers.c %D%/link/repair.c %D%/link/take_point.c
+	%D%/link/hold_consumers.c %D%/link/repair.c %D%/link/replaced.c %D%/link/take_point.c
 libserver_a_SOURCES += \
 	%D%/pops/ask_origin.c %D%/pops/pops.h %D%/pops/private.h %D%/pops/settle.c %D%/pops/subcommands.c \
 	%D%/pops/threads.c %D%/pops/undecided.c %D%/findings/pops.c
 libserver_a_SOURCES += %D%/key_transfer/key_transfer.h %D%/key_transfer/transfer_participant.c \
 	%D%/key_transfer/transfer_request.c %D%/key_transfer/transfer_source.c
 libserver_a_SOURCES += \
-	%D%/tiering/cache.c %D%/tiering/catalog.c %D%/tiering/catalog.h %D%/tiering/catalog_table.c \
-	%D%/tiering/collector.c %D%/tiering/object.c %D%/tiering/object.h %D%/tiering/private.h \
+	%D%/tiering/backup_claims.c %D%/tiering/cache.c %D%/tiering/catalog_table.c %D%/tiering/collector.c \
+	%D%/tiering/history_check.c %D%/tiering/own_claim.c %D%/tiering/private.h %D%/tiering/reconcile.c \
+	%D%/tiering/restore_topic.c %D%/tiering/subcommands.c \
 	%D%/tiering/remote_read.c %D%/tiering/retention.c %D%/tiering/state.c %D%/tiering/status.c \
 	%D%/tiering/tiering.c %D%/tiering/tiering.h %D%/tiering/upload.c
 libserver_a_SOURCES += \
@@ -107,3 +109,4 @@ libserver_a_SOURCES += \
 	%D%/findings/nodes.c %D%/findings/private.h %D%/findings/progress.c %D%/findings/queues.c \
 	%D%/findings/remote.c %D%/findings/resources.c %D%/findings/subjects.def %D%/findings/transactions.c \
 	%D%/findings/watch.c %D%/findings/writes.c
+libserver_a_SOURCES += %D%/loopback_trust.c %D%/loopback_trust.h

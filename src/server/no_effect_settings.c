@@ -37,10 +37,10 @@ static void scan(struct bg_job *job)
 {
     struct no_effect_watch *watch = CONTAINER_OF(job, struct no_effect_watch, job);
     struct no_effect_report r = {0};
-    uint64_t start_us = clock_mono_us(), pause_us;
+    uint64_t start_us = clock_mono_us(), cpu_us = clock_thread_cpu_us(), pause_us;
 
     collect(watch->server, &r);
-    pause_us = PAUSE_MIN_US + (clock_mono_us() - start_us) * PAUSE_PER_SCAN_TIME;
+    pause_us = PAUSE_MIN_US + (clock_thread_cpu_us() - cpu_us) * PAUSE_PER_SCAN_TIME;
     no_effect_log_new(&r, &watch->logged);
     no_effect_report_fini(&watch->logged);
     watch->logged = r;

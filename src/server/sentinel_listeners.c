@@ -4,30 +4,23 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/commands.h"
 #include "config/listener_policies.h"
 #include "io/periodic.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "server/internal.h"
 #include "server/listeners.h"
+#include "server/node_setting.h"
 
 enum { CHECK_MS = 100 };
 
-/* Used on worker 0, except for `proposing`. */
+/* Used on worker 0. */
 struct sentinel_listeners {
     struct server *server; /* borrowed */
     struct io_timer timer;
     uint16_t ports[2]; /* the first plaintext and TLS port; 0: none */
     bool default_pending;
-    bool proposing; /* atomic */
-    struct topology_proposal proposal;
+    struct node_setting setting;
 };
-
-/* The caller frees the result. */
-static char *join_address(const char *host, uint16_t port)
-{
-    return mem_printf(host[0] != '[' && strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
-}
 
 /* ---- opening ---- */
 
@@ -82,7 +75,7 @@ static void open_default_if_due(struct sentinel_listeners *sl)
 
         if (address_parse(c->resp_listen.items[i], &a) != 0 || a.is_unix)
             continue;
-        address = join_address(a.host, (uint16_t)c->resp_sentinel_port);
+        address = listener_join_address(a.host, (uint16_t)c->resp_sentinel_port);
         err = open_address(sl, address, false);
         if (err < 0)
             diag_warn("the default Sentinel port cannot be opened; the Redis port still answers SENTINEL",
@@ -103,36 +96,17 @@ static char *advertised_address(const struct sentinel_listeners *sl, bool tls)
     if (sl->ports[tls] == 0)
         return mem_strdup("");
     if (address_parse(option, &a) != 0) /* a host without a port, or empty */
-        return join_address(option, sl->ports[tls]);
-    return join_address(a.host, a.port != 0 ? a.port : sl->ports[tls]);
-}
-
-/* After a failure, the next check proposes again. */
-static void proposed(struct topology_proposal *p)
-{
-    __atomic_store_n(&CONTAINER_OF(p, struct sentinel_listeners, proposal)->proposing, false,
-                     __ATOMIC_RELEASE);
+        return listener_join_address(option, sl->ports[tls]);
+    return listener_join_address(a.host, a.port != 0 ? a.port : sl->ports[tls]);
 }
 
 static void advertise(struct sentinel_listeners *sl, bool tls)
 {
     struct topology_store *topology = sl->server->topology;
-    char name[SENTINEL_SETTING_MAX], *address;
+    char name[SENTINEL_SETTING_MAX], *address = advertised_address(sl, tls);
 
-    if (__atomic_load_n(&sl->proposing, __ATOMIC_ACQUIRE))
-        return;
-    address = advertised_address(sl, tls);
-    sentinel_address_setting(topology_node_id(topology), tls, name);
-    if (!slice_eq(topo_config(topology_view(topology), name), slice_str(address))) {
-        buf_fini(&sl->proposal.command);
-        sl->proposal = (struct topology_proposal){.done = proposed};
-        if (address[0] == '\0')
-            topo_cmd_config_delete(&sl->proposal.command, slice_str(name));
-        else
-            topo_cmd_config_put(&sl->proposal.command, slice_str(name), slice_str(address));
-        __atomic_store_n(&sl->proposing, true, __ATOMIC_RELAXED);
-        topology_propose(topology, &sl->proposal);
-    }
+    node_setting_publish(&sl->setting, topology,
+                         sentinel_address_setting(topology_node_id(topology), tls, name), address);
     mem_free(address);
 }
 
@@ -180,6 +154,6 @@ void sentinel_listeners_free(struct server *s)
 {
     if (s->internal->sentinel == NULL)
         return;
-    buf_fini(&s->internal->sentinel->proposal.command);
+    node_setting_fini(&s->internal->sentinel->setting);
     mem_free(s->internal->sentinel);
 }

@@ -33,6 +33,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/slot_map.h"
+#include "config/change.h"
 #include "config/seeds.h"
 #include "io/inline_mail.h"
 #include "io/periodic.h"
@@ -50,12 +51,14 @@
 #include "protocols/resp/primary/shared_parameters.h"
 #include "protocols/resp/resp.h"
 #include "protocols/resp/streams/topic_key_hooks.h"
+#include "s3/s3.h"
 #include "server/added_partitions.h"
 #include "server/api/api.h"
 #include "server/cdc/capture.h"
 #include "server/findings/findings.h"
 #include "server/link/link.h"
 #include "server/listeners.h"
+#include "server/loopback_trust.h"
 #include "server/no_effect_settings.h"
 #include "server/shovel/shovel.h"
 #include "server/split/split.h"
@@ -73,6 +76,7 @@
 #include "server/outbox/outbox.h"
 #include "server/pops/pops.h"
 #include "server/readiness.h"
+#include "server/replica_listeners.h"
 #include "server/sentinel_listeners.h"
 #include "server/topic_to_keys/sink.h"
 #include "server/topic_backed_streams.h"
@@ -389,6 +393,7 @@ static int open_engines(struct server *s)
         .clustered = server_is_clustered(s),
         .queue_ended = server_queue_ended,
         .queue_ended_arg = s,
+        .end_hold_epoch = server_end_hold_epoch,
         .queue_claims = server_ask_claims,
         .queue_letters = server_queue_letters,
         .only_copy = server_has_only_copy,
@@ -572,7 +577,7 @@ static int open_fronts(struct server *s)
     return err;
 }
 
-/* What of the options was copied when its owner was made, anew: by whatever way one was changed (config_on_change). All else reads the option when it needs it. */
+/* Updates the copies of options after a change (config_on_change). Other code reads an option when it needs it. */
 static void apply_config(void *arg)
 {
     struct server *s = arg;
@@ -601,6 +606,8 @@ static void apply_config(void *arg)
     layout_refresh(s);
     server_set_logins(s);
     server_set_timing(s);
+    s3_set_upload_rate((uint64_t)CONFIG_GET(s->config, s3_upload_rate));
+    maxmemory_apply_options(s->resp);
 }
 
 /* ---- recovery ---------------------------------------------------------------------------------------------------------------- */
@@ -688,8 +695,10 @@ static int become_ready(struct server *s)
         server_open_expiring_queues(s);
     if (err == 0)
         err = apply_declared_metadata(s);
-    if (err == 0)
+    if (err == 0) {
+        loopback_trust_update(s, true);
         err = server_open_kafka_and_amqp(s);
+    }
     if (err < 0)
         return err;
     server_warn_of_partitions_option(s);
@@ -700,6 +709,7 @@ static int become_ready(struct server *s)
     captures_start(s);
     pops_start(s);
     if (server_is_clustered(s)) {
+        server_adopt_options(s);
         resp_front_settings_changed(s->resp); /* what came in a snapshot, or before this node was in a cluster */
         server_cluster_ready(s);
     }
@@ -755,16 +765,19 @@ static void reload(struct server *s, const char *file, int argc, char **argv)
     server_reload_tls(s);
     err = config_load(file, argc, argv, &next, &text);
     if (err == 0) {
-        if (s->bus != NULL)
-            bus_set_secrets(s->bus, next->cluster_secret, next->cluster_former_secret);
-        maxmemory_begin_change(s->resp);
-        config_reload(s->config, next, &text);
-        config_free(next);
-        shared_parameters_note_configured(s->resp);
-        shared_parameters_adopt(s->resp);
-        maxmemory_end_change(s->resp);
-        (void)server_read_token_keys(s);
+        struct config_change kept = config_change_of(next);
+
+        shared_parameters_note_configured(s->resp, &kept);
+        err = config_reload(s->config, next, &kept, &text);
+        config_change_fini(&kept);
+        if (server_is_clustered(s))
+            server_adopt_options(s);
     }
+    if (err == 0 && s->bus != NULL)
+        bus_set_secrets(s->bus, next->cluster_secret, next->cluster_former_secret);
+    if (err == 0)
+        (void)server_read_token_keys(s);
+    config_free(next);
     audit_verb(&(struct audit_actor){.protocol = "signal"}, "reload", slice_str(file == NULL ? "" : file), err < 0 ? ERR_INVALID : 0);
     join_lines(&text);
     diag(err < 0 ? DIAG_ERROR : DIAG_INFO, err < 0 ? "the configuration was not reloaded" : "the configuration was reloaded",
@@ -830,6 +843,7 @@ static int start(struct server *s)
     int err = lock_data_dir(s);
 
     topo_events_open();
+    loopback_trust_load(s);
     if (err == 0)
         err = definitions_begin(s->internal->definitions, s->config->node_data_dir);
     if (err == 0)
@@ -847,6 +861,8 @@ static int start(struct server *s)
     if (err == 0)
         err = server_open_logins(s);
     if (err == 0)
+        loopback_trust_update(s, false);
+    if (err == 0)
         err = open_engines(s);
     if (err == 0)
         err = captures_open(s);
@@ -855,15 +871,18 @@ static int start(struct server *s)
     if (err == 0)
         err = resp_front_configure(s->resp);
     if (err == 0)
-        shared_parameters_note_configured(s->resp);
+        shared_parameters_note_configured(s->resp, NULL);
     if (err < 0)
         return err;
+    s3_set_upload_rate((uint64_t)CONFIG_GET(s->config, s3_upload_rate));
     config_on_change(s->config, apply_config, s);
     if (server_is_clustered(s))
-        config_on_share(s->config, server_share_option, s);
+        server_share_options(s);
     err = server_open_resp(s);
     if (err == 0)
         err = sentinel_listeners_open(s);
+    if (err == 0)
+        replica_listeners_start(s);
     if (err == 0)
         err = server_open_forwarding(s);
     if (err == 0)
@@ -936,6 +955,7 @@ static void stop(struct server *s)
     server_policies_free(s->internal->policies);
     no_effect_watch_free(s->internal->no_effect);
     sentinel_listeners_free(s);
+    replica_listeners_free(s);
     server_events_free(s);
     server_audit_stop(s);
     replication_free(s->internal->replication); /* what it proposed was answered, or never will be */
@@ -964,6 +984,8 @@ static void stop(struct server *s)
         listener_unref(s->listeners[i].listener);
     workers_free(s->workers);
     tls_free(s->tls);
+    for (unsigned i = 0; i < ARRAY_LEN(s->internal->bus_keys); i++)
+        tls_free(s->internal->bus_keys[i]);
     links_free(s);
     if (s->internal->lock_fd >= 0)
         close(s->internal->lock_fd);
@@ -990,7 +1012,7 @@ int server_run(struct config *config, const struct definitions *definitions, con
         .user_delete = admin_user_delete,
     };
     struct server_internal internal = {.definitions = definitions, .config_file = file, .lock_fd = -1, .ending_lock = {PTHREAD_MUTEX_INITIALIZER},
-                                       .pending_options_lock = {PTHREAD_MUTEX_INITIALIZER}};
+                                       .options.lock = {PTHREAD_MUTEX_INITIALIZER}};
     struct server s = {.ops = &ops, .config = config, .internal = &internal, .started_us = clock_mono_us()};
     uint8_t seed[16];
     int signals, err;

@@ -1,5 +1,6 @@
 /* Passes the defaults that an upgrade stored in the topology (cluster/topology/upgrade.h) to the configuration. */
 #include "cluster/topology/upgrade.h"
+#include "config/change.h"
 #include "server/internal.h"
 
 static void adopt(const char *option, struct slice value, void *arg)

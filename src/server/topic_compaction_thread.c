@@ -1,6 +1,7 @@
 /* The log cleaner (nice 10). Every log.cleaner_interval, it rolls and compacts this node's replicas of topics
  * and erases their deleted records (src/log/topic_compaction.h). Every log.erase_interval, it erases deleted keys and
- * settled messages. A rate-limited pass may take minutes, so it has its own thread. */
+ * settled messages. It also expires the group offsets of deleted records. A rate-limited pass may take minutes, so
+ * it has its own thread. */
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -16,13 +17,16 @@
 #include "log/topic_compaction.h"
 #include "partition/erase.h"
 #include "protocols/kafka/config_table.h"
+#include "protocols/kafka/offset_expiry.h"
 #include "protocols/kafka/session.h"
 #include "server/erase_messages.h"
 #include "server/internal.h"
+#include "server/status/kafka_groups.h"
 
 #define AHEAD_US 20000   /* how far it may run ahead of its rate before it sleeps */
 #define POLL_US 1000000  /* how often to check whether the interval has changed */
 #define SEALED_US 200000 /* for the janitor to checksum the segments that a round has sealed */
+#define OFFSETS_EVERY 40 /* rounds: ten minutes by default */
 
 struct cleaner {
     struct server *server; /* borrowed */
@@ -30,6 +34,7 @@ struct cleaner {
     uint64_t last_us;   /* end of the last round; 0: the thread has not run yet */
     uint64_t paid_us;   /* when the I/O done so far is within the rate limit */
     uint64_t erased_us; /* start of the last erasure of keys and messages */
+    uint64_t rounds;
     int64_t erase_interval_ms;
     struct message_eraser messages;
     struct map logs; /* during a round: the ids of this node's topic logs */
@@ -269,6 +274,9 @@ static uint64_t clean_if_due(void *arg)
     if (now_us < due_us)
         return erasing ? SERVICE_AGAIN : MIN_OF(due_us, now_us + POLL_US);
     clean_all(c);
+    if (++c->rounds % OFFSETS_EVERY == 0 &&
+        __atomic_load_n(&c->server->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+        kafka_expire_trimmed_offsets(c->server->kafka, clock_wall_ms(), server_groups_log_starts, c->server);
     c->last_us = clock_mono_us();
     return SERVICE_AGAIN;
 }

@@ -13,3 +13,4 @@ libstream_a_SOURCES += %D%/group_streams.c %D%/group_streams.h %D%/group_streams
 libstream_a_SOURCES += %D%/import_check.h
 libstream_a_SOURCES += %D%/location.h
 libstream_a_SOURCES += %D%/remote.c %D%/remote.h
+libstream_a_SOURCES += %D%/remote_producers.c

@@ -2,6 +2,7 @@
 #include "stream/stream_priv.h"
 
 #include "base/check.h"
+#include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/fileio.h"
@@ -12,6 +13,8 @@
 
 #define SNAPSHOT_EVERY_BYTES (32u << 20) /* what a restart after a crash reads again, at most and about */
 #define SNAPSHOT_BYTES_MAX (256u << 20)
+#define UNEVEN_MAGIC 0x474d5545u
+#define UNEVEN_BYTES 12
 #define DOUBTED_RECORDS 10000
 #define OLD_WINDOW_BYTES (64u << 10)
 
@@ -127,8 +130,23 @@ struct old_batches {
     int64_t next_ms; /* of the batch that is not old; -1: not known */
 };
 
-/* The batches from `from` on that are known to be older than before_ms. A filler counts only in front of one:
- * its records may have been new, and a consumer that stands there must not fall out of the log. */
+/* Advances *from past a batch that is old or a filler. A filler counts only in front of an old batch: its
+ * records may have been new, and a consumer that stands there must not fall out of the log. */
+static bool pass_old_batch(struct old_batches *old, const struct batch_header *h, int64_t before_ms, int64_t *from)
+{
+    int64_t ms = batch_time(h);
+
+    if (ms >= before_ms || (ms < 0 && h->record_count != 0)) {
+        old->next_ms = ms;
+        return false;
+    }
+    *from = h->base_offset + h->last_offset_delta + 1;
+    if (ms >= 0)
+        old->end = *from;
+    return true;
+}
+
+/* The batches from `from` on that are known to be older than before_ms. */
 static struct old_batches find_old_batches(struct log *l, int64_t from, int64_t limit, int64_t before_ms)
 {
     struct old_batches old = {.end = from, .next_ms = -1};
@@ -137,33 +155,36 @@ static struct old_batches find_old_batches(struct log *l, int64_t from, int64_t 
     struct slice batch;
 
     log_cursor_init(&c, l, from, OLD_WINDOW_BYTES);
-    while (from < limit && log_cursor_next(&c, &h, &batch) == 1 && h.base_offset + h.last_offset_delta < limit) {
-        int64_t ms = batch_time(&h);
-
-        if (ms >= before_ms || (ms < 0 && h.record_count != 0)) {
-            old.next_ms = ms;
+    while (from < limit && log_cursor_next(&c, &h, &batch) == 1 && h.base_offset + h.last_offset_delta < limit)
+        if (!pass_old_batch(&old, &h, before_ms, &from))
             break;
-        }
-        from = h.base_offset + h.last_offset_delta + 1;
-        if (ms >= 0)
-            old.end = from;
-    }
     log_cursor_fini(&c);
     old.all = from >= limit;
     return old;
 }
 
-/* Up to where a segment is too old. Records without a time are as old as the last write to the file, so a
- * segment whose times are old and whose file is not may hold some that stay. */
-static int64_t expired_end(const struct stream *s, const struct log_segment_info *segment, int64_t before_ms)
+void stream_set_sink_progress(struct stream *s, int64_t offset)
+{
+    s->sink_progress = offset;
+}
+
+int64_t stream_age_limit_end(const struct stream *s, const struct stream_retention *r)
+{
+    return r->waits_for_sink ? s->sink_progress : INT64_MAX;
+}
+
+/* Returns the end of a segment's expired records. The file's modification time is not before any append, on any
+ * replica or copy. It is the age of records without a timestamp, and with `ages_from_append` a bound for all. */
+static int64_t expired_end(const struct stream *s, const struct log_segment_info *segment,
+                           const struct stream_retention *r, int64_t before_ms)
 {
     struct old_batches old;
 
-    if (segment->max_timestamp >= before_ms)
+    if (segment->max_timestamp >= before_ms || segment->next > stream_age_limit_end(s, r))
         return segment->base;
     if (log_segment_written_ms(s->log, segment->base) < before_ms)
         return segment->next;
-    if (segment->max_timestamp < 0)
+    if (segment->max_timestamp < 0 || r->ages_from_append)
         return segment->base;
     old = find_old_batches(s->log, MAX_OF(segment->base, log_start(s->log)), segment->next, before_ms);
     return old.all ? segment->next : old.end;
@@ -186,7 +207,7 @@ static int64_t retained_start(const struct stream *s, const struct log_segment_i
         if (r->max_bytes >= 0 && bytes >= (uint64_t)r->max_bytes && !segments[i].active)
             start = segments[i].next;
         else if (r->max_age_ms >= 0)
-            start = expired_end(s, &segments[i], now_ms - r->max_age_ms);
+            start = expired_end(s, &segments[i], r, now_ms - r->max_age_ms);
         if (start < segments[i].next)
             break;
     }
@@ -194,21 +215,57 @@ static int64_t retained_start(const struct stream *s, const struct log_segment_i
     return start;
 }
 
-/* A segment can span more than segment.ms, for example if that was lowered. The start then moves past the
- * batches that a timely roll would have let expire. */
+/* Deletes the records below an offset from both tiers. */
+static int expire_below(struct stream *s, int64_t start)
+{
+    if (!stream_remote_range(s, &(struct remote_range){0}))
+        return stream_drop_local(s, start);
+    return start <= stream_start(s) || s->deleted ? 0 : stream_trim(s, start, &start);
+}
+
+/* Never waits: a block that is not cached is downloaded for a later call. All expired batches go, so that the
+ * next download is not due for another segment.ms. */
+static void drop_expired_remote(struct stream *s, int64_t before_ms)
+{
+    struct remote_read r = {.offset = stream_start(s), .end = INT64_MAX, .max_bytes = SIZE_MAX, .is_search = true};
+    struct old_batches old = {.end = r.offset, .next_ms = -1};
+    struct batch_header h;
+    struct log_span span;
+    bool more = true;
+
+    while (more && stream_read_remote(s, &r, &span) == 0) {
+        CHECK(span.len != 0);
+        for (size_t at = 0; more && at < span.len; at += h.length) {
+            CHECK(batch_header_read(span.data + at, span.len - at, &h) == 0);
+            more = pass_old_batch(&old, &h, before_ms, &r.offset);
+        }
+        log_span_release(&span);
+    }
+    if (expire_below(s, old.end) == 0 && !more)
+        s->oldest_ms = MAX_OF(old.next_ms, before_ms);
+}
+
+/* A segment or an object can span more than segment.ms, for example if that was lowered. The start then moves
+ * past the batches that a timely roll would have let expire. */
 static void drop_overdue(struct stream *s, const struct stream_retention *r, int64_t now_ms)
 {
+    int64_t before_ms, from = log_start(s->log);
     struct old_batches old;
-    int64_t before_ms;
 
+    if (r->ages_from_append) /* the append times within a segment are unknown */
+        return;
     if (r->max_age_ms < 0 || r->segment_ms == 0 || r->segment_ms >= now_ms - r->max_age_ms)
         return;
     before_ms = now_ms - r->max_age_ms - r->segment_ms;
     if (s->oldest_ms >= before_ms)
         return;
-    old = find_old_batches(s->log, log_start(s->log), log_hw(s->log), before_ms);
-    s->oldest_ms = old.next_ms;
-    (void)stream_drop_local(s, old.end);
+    if (stream_start(s) < from) {
+        drop_expired_remote(s, now_ms - r->max_age_ms);
+    } else if (from < log_end(s->log)) {
+        old = find_old_batches(s->log, from, log_hw(s->log), before_ms);
+        s->oldest_ms = old.next_ms;
+        (void)expire_below(s, old.end);
+    }
 }
 
 size_t stream_segments(struct stream *s, struct log_segment_info **ret)
@@ -254,14 +311,18 @@ int stream_drop_local(struct stream *s, int64_t start)
 unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64_t now_ms)
 {
     struct stream_retention local = *r;
+    int64_t local_start, start;
     unsigned dropped;
 
-    stream_retain_remote(s, &local, now_ms);
-    if (log_end(s->log) == log_start(s->log))
-        return 0;
-    if (stream_drop_local(s, stream_retained_start(s, &local, now_ms, &dropped)) != 0)
+    stream_retain_remote(s, r, now_ms);
+    local_start = log_start(s->log);
+    if (stream_start(s) < local_start) /* local records stay as long as earlier ones do, however old they are */
+        local.max_age_ms = -1;
+    start = stream_retained_start(s, &local, now_ms, &dropped);
+    /* The local retention may have moved the first segments to the remote tier meanwhile. */
+    if (start < 0 || (log_start(s->log) != local_start && stream_start(s) < log_start(s->log)) || expire_below(s, start) != 0)
         dropped = 0;
-    drop_overdue(s, &local, now_ms);
+    drop_overdue(s, r, now_ms);
     return dropped;
 }
 
@@ -294,17 +355,40 @@ static bool snapshot_fits(struct stream *s, int64_t at, int32_t epoch)
     return at <= log_end(s->log) && log_epoch_end(s->log, epoch, &known, &end) == 0 && (known == epoch || at <= log_start(s->log)) && at <= end;
 }
 
+/* The snapshot of a Redis stream may have a prefix: be32 "GMUE" | be64 uneven_end | be32 CRC32C. */
+static void put_uneven_end(const struct stream *s, struct buf *out)
+{
+    if (!s->has_ids || s->uneven_end == 0 || !stream_stores_trimmed_state(s))
+        return;
+    buf_put_be32(out, UNEVEN_MAGIC);
+    buf_put_be64(out, (uint64_t)s->uneven_end);
+    buf_put_be32(out, crc32c(0, out->data + out->len - UNEVEN_BYTES, UNEVEN_BYTES));
+}
+
+/* Returns the rest of the snapshot. */
+static struct slice read_uneven_end(struct slice bytes, int64_t *ret)
+{
+    struct reader r = reader_of(bytes);
+    uint32_t magic = reader_be32(&r);
+    int64_t end = (int64_t)reader_be64(&r);
+
+    if (reader_be32(&r) != crc32c(0, bytes.data, MIN_OF(bytes.len, (size_t)UNEVEN_BYTES)) || r.bad || magic != UNEVEN_MAGIC)
+        return bytes;
+    *ret = end;
+    return reader_slice(&r, reader_left(&r));
+}
+
 /* *ret_at: the offset as of which it is; 0 when there is none. */
 static int read_snapshot(struct stream *s, struct producers *ps, struct txn_index *x, int64_t *ret_at)
 {
     char *path = snapshot_path(s);
     struct buf bytes = {0};
-    int64_t at = 0;
+    int64_t at = 0, uneven_end = 0;
     int32_t epoch = -1;
     int err = 0;
 
     if (file_read(path, SNAPSHOT_BYTES_MAX, &bytes) == 0 &&
-        txn_index_decode(x, ps, buf_slice(&bytes), &at, &epoch) == 0 && !snapshot_fits(s, at, epoch)) {
+        txn_index_decode(x, ps, read_uneven_end(buf_slice(&bytes), &uneven_end), &at, &epoch) == 0 && !snapshot_fits(s, at, epoch)) {
         producers_fini(ps);
         txn_index_fini(x);
         err = file_remove(path); /* it would fit again when the log has grown */
@@ -312,6 +396,7 @@ static int read_snapshot(struct stream *s, struct producers *ps, struct txn_inde
     }
     buf_fini(&bytes);
     mem_free(path);
+    s->uneven_end = MAX_OF((int64_t)s->uneven_end, MIN_OF(uneven_end, at));
     *ret_at = at;
     return err;
 }
@@ -345,6 +430,8 @@ static int read_log(struct stream *s, struct txn_index *x, int64_t hw) REQUIRES(
         txn_index_forget_open(x, &s->producers);
         mutex_unlock(&s->txn_mu);
         producers_note_gap(&s->producers);
+        if (!stream_recall_trimmed(s, start))
+            producers_note_gap(&s->producers); /* also for those that it has added */
         s->producers_end = start;
     }
     if (s->producers_end >= log_end(s->log))
@@ -376,6 +463,7 @@ static void doubt_snapshot(struct stream *s) REQUIRES(s->mu)
 static int read_again(struct stream *s, int64_t hw) REQUIRES(s->mu)
 {
     struct txn_index x = {0}, old;
+    int64_t start;
     int err;
 
     producers_fini(&s->producers);
@@ -388,7 +476,12 @@ static int read_again(struct stream *s, int64_t hw) REQUIRES(s->mu)
                 s->transactional = true;
     if (x.unstable.count + x.aborted.count != 0)
         s->transactional = true;
+    if (s->transactional && s->uneven_end == 0) /* the snapshot does not say where they ended */
+        s->uneven_end = s->producers_end;
     doubt_snapshot(s);
+    start = log_start(s->log);
+    if (s->producers_end >= start) /* otherwise read_log does it */
+        (void)stream_recall_trimmed(s, start);
     stream_recall_outboxes(s);
     if (err == 0)
         err = read_log(s, &x, hw);
@@ -435,6 +528,7 @@ static int learn(struct stream *s, bool again) NO_THREAD_SAFETY_ANALYSIS
         again |= err == ERR_OFFSET_RANGE && log_start(s->log) != start; /* a follower's moves without `mu` */
     } while (again);
     if (err == 0) {
+        stream_recall_replaced(s);
         s->known_hw = hw;
         s->news_seen = news;
     }
@@ -482,6 +576,7 @@ static void encode_snapshot(struct stream *s, struct buf *out) REQUIRES(s->mu) N
 {
     if (s->load_failed || log_txn_news(s->log) != s->news_seen)
         return;
+    put_uneven_end(s, out);
     if (s->transactional || any_has_gap(&s->producers)) /* whoever changes the index holds `mu`, too */
         txn_index_encode(&s->txns, &s->producers, s->producers_end, log_last_epoch(s->log), out);
     else
@@ -571,6 +666,7 @@ void stream_tend_producers(struct stream *s, int64_t now_ms, int64_t max_idle_ms
         stream_catch_up(s);
     mutex_lock(&s->mu);
     (void)producers_expire(&s->producers, now_ms - max_idle_ms, now_ms);
+    stream_forget_trimmed(s);
     mutex_lock(&s->txn_mu);
     txn_index_trim(&s->txns, gone_below, s->known_hw);
     mutex_unlock(&s->txn_mu);

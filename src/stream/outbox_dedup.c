@@ -56,6 +56,8 @@ void stream_note_batch(struct stream *s, const struct batch_header *h, int64_t n
     struct log_sender sender;
 
     producers_note(&s->producers, h, now_ms);
+    if (batch_is_uneven(h))
+        s->uneven_end = MAX_OF((int64_t)s->uneven_end, h->base_offset + h->last_offset_delta + 1);
     if (!producer_is_outbox(h->producer_id) || (h->attributes & BATCH_ATTR_CONTROL))
         return;
     report_to_log(s, 0);
@@ -67,6 +69,7 @@ int stream_advance_start(struct stream *s, int64_t start)
 {
     report_to_log(s, start);
     keep_latest_id(s);
+    stream_save_trimmed(s, start);
     log_senders_save(s->log, start);
     return log_advance_start(s->log, start);
 }

@@ -31,9 +31,14 @@ void stream_entry_pairs(const struct record *r, const struct batch_header *h, st
 bool stream_entry_verbatim(struct record_iter *it, int64_t *ret_offset, struct kv_window_items *ret);
 
 /* ---- redis_entries_read.c ---- */
+/* Whether each offset from this one on is an entry. Transactions and imported gaps make the offsets uneven.
+ * If remote records were uploaded without that information, the query ENTRIES_EXAMINE finds it out. */
+enum entry_offsets { OFFSETS_EVEN, OFFSETS_UNEVEN, OFFSETS_UNEXAMINED };
+enum entry_offsets stream_entry_offsets(const struct stream *s, int64_t from);
+
 struct entries_query {
-    enum { ENTRIES_RANGE, ENTRIES_IDS, ENTRIES_EDGES, ENTRIES_SEEK } kind;
-    struct kv_stream_id from, to; /* RANGE; SEEK has `from` */
+    enum { ENTRIES_RANGE, ENTRIES_IDS, ENTRIES_EDGES, ENTRIES_SEEK, ENTRIES_EXAMINE } kind;
+    struct kv_stream_id from, to; /* RANGE; SEEK has `from`; EXAMINE has an offset in from.seq */
     uint64_t count;               /* RANGE: maximum number of entries */
     bool back;                    /* RANGE: read from the end */
     bool partial_ok; /* RANGE: may return fewer if they are large. EDGES, SEEK: too low if remote */

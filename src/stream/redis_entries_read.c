@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "stream/redis_entries.h"
 #include "stream/remote.h"
+#include "stream/stream_priv.h"
 
 enum {
     INLINE_WORK = 512 << 10, /* bytes a worker may scan under a partition lock */
@@ -347,7 +348,38 @@ static bool knows_remote_last(const struct search *q, struct kv_stream_id *ret)
 
     return q->start < q->end && stream_last_trimmed_id(s, ret) && stream_remote_range(s, &r) &&
            r.end == q->end && ret->seq == (uint64_t)r.end - 1 && ret->ms == (uint64_t)r.max_timestamp &&
-           !stream_has_transactions(s);
+           !stream_has_transactions(s) && s->uneven_end < q->end;
+}
+
+/* ---- counting ---- */
+
+enum entry_offsets stream_entry_offsets(const struct stream *s, int64_t from)
+{
+    int64_t unexamined_end = s->unexamined_end; /* first, because `examine` changes it last */
+
+    return from < s->uneven_end ? OFFSETS_UNEVEN : from < unexamined_end ? OFFSETS_UNEXAMINED : OFFSETS_EVEN;
+}
+
+/* Reads backwards, so that an attempt that fails has still made progress. */
+static int examine(struct search *q)
+{
+    struct stream *s = q->reader.stream;
+    struct batch_header h;
+
+    while (stream_entry_offsets(s, MAX_OF((int64_t)q->w->from.seq, q->start)) == OFFSETS_UNEXAMINED) {
+        int64_t end = s->unexamined_end;
+        int err = header_at(q, end - 1, &h);
+
+        if (err != 0)
+            return err;
+        mutex_lock(&s->mu);
+        if (batch_is_uneven(&h))
+            s->uneven_end = MAX_OF((int64_t)s->uneven_end, batch_end(&h));
+        if (s->unexamined_end == end)
+            s->unexamined_end = h.base_offset;
+        mutex_unlock(&s->mu);
+    }
+    return 0;
 }
 
 /* ---- queries ---- */
@@ -358,6 +390,8 @@ static int run_query(struct search *q)
     int64_t resume;
     int err;
 
+    if (q->w->kind == ENTRIES_EXAMINE)
+        return examine(q);
     if (q->w->kind == ENTRIES_SEEK) {
         err = seek(q, q->w->from, &e->sought);
         e->has_sought = err == 0;
@@ -434,6 +468,8 @@ bool entries_have(const struct entries *e, const struct entries_query *w, int64_
         return e->has_edges;
     case ENTRIES_SEEK:
         return e->has_sought;
+    case ENTRIES_EXAMINE:
+        return false;
     }
     UNREACHABLE();
 }

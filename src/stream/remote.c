@@ -27,19 +27,27 @@ int64_t stream_start(const struct stream *s)
     if (GM_LIKELY(!stream_remote_range(s, &remote)))
         return local;
     start = MAX_OF(remote.start, atomic_load(&s->trimmed));
-    return remote.end >= local || (remote.inherited && start < remote.end) ? MIN_OF(local, start) : local;
+    return remote.end >= local || remote.may_be_outdated ? MIN_OF(local, start) : local;
+}
+
+/* Whether a shorter log restarts at the remote end. Otherwise the remote range is truncated to the log. */
+static bool continues_after(const struct stream *s, const struct remote_range *remote)
+{
+    return !remote->inherited || log_end(s->log) == 0;
 }
 
 bool stream_is_behind_remote(const struct stream *s)
 {
     struct remote_range remote;
 
-    return stream_remote_range(s, &remote) && !remote.inherited && log_end(s->log) < remote.end;
+    return stream_remote_range(s, &remote) && continues_after(s, &remote) && log_end(s->log) < remote.end;
 }
 
 int64_t stream_remote_older_end(struct stream *s, int64_t timestamp_ms)
 {
-    return tier_of(s)->expired_end(tier_of(s), s, timestamp_ms, INT64_MAX);
+    struct remote_expiry older = {timestamp_ms, INT64_MAX, INT64_MAX, INT64_MAX};
+
+    return tier_of(s)->expired_end(tier_of(s), s, &older);
 }
 
 /* ---- reading ---- */
@@ -156,30 +164,48 @@ int64_t stream_upload_end(struct stream *s, const struct stream_retention *local
     return MAX_OF(synced_end, MIN_OF(MIN_OF(expired, stable), log_synced(s->log)));
 }
 
-void stream_retain_local(struct stream *s, const struct stream_retention *local, int64_t now_ms)
+int64_t stream_object_end(struct stream *s, int64_t base, int64_t end)
 {
-    int64_t start = stream_retained_start(s, local, now_ms, &(unsigned){0});
+    struct log_segment_info *segments;
+    size_t count = stream_segments(s, &segments);
+
+    for (size_t i = 0; i < count; i++)
+        if (segments[i].next > base && !segments[i].active)
+            end = MIN_OF(end, segments[i].next);
+    mem_free(segments);
+    return end;
+}
+
+int64_t stream_local_retention_start(struct stream *s, const struct stream_retention *local, int64_t now_ms)
+{
+    return stream_retained_start(s, local, now_ms, &(unsigned){0});
+}
+
+void stream_drop_uploaded(struct stream *s, int64_t start)
+{
     struct remote_range remote;
 
-    if (stream_remote_range(s, &remote))
+    if (start > log_start(s->log) && stream_remote_range(s, &remote))
         (void)stream_drop_local(s, MIN_OF(start, remote.end));
 }
 
-void stream_retain_remote(struct stream *s, struct stream_retention *r, int64_t now_ms)
+void stream_retain_remote(struct stream *s, const struct stream_retention *r, int64_t now_ms)
 {
-    int64_t before_ms = r->max_age_ms < 0 ? INT64_MIN : now_ms - r->max_age_ms, kept_bytes = INT64_MAX, start;
+    int64_t before_ms = r->max_age_ms < 0 ? INT64_MIN : now_ms - r->max_age_ms, start;
+    struct remote_expiry e = {.before_ms = before_ms,
+                              .uploaded_before_ms = r->ages_from_append ? before_ms : INT64_MAX,
+                              .end = stream_age_limit_end(s, r),
+                              .kept_bytes = INT64_MAX};
     struct remote_range remote;
 
     if (!stream_remote_range(s, &remote) || stream_start(s) >= remote.end)
         return;
     if (r->max_bytes >= 0)
-        kept_bytes = r->max_bytes - (int64_t)stream_bytes_from(s, remote.end, false);
-    start = remote.max_timestamp < before_ms || kept_bytes <= 0
+        e.kept_bytes = r->max_bytes - (int64_t)stream_bytes_from(s, remote.end, false);
+    start = (remote.max_timestamp < before_ms && !r->ages_from_append) || e.kept_bytes <= 0
                 ? remote.end
-                : tier_of(s)->expired_end(tier_of(s), s, before_ms, kept_bytes);
+                : tier_of(s)->expired_end(tier_of(s), s, &e);
     (void)stream_trim(s, start, &start);
-    if (start < remote.end) /* later records stay too, however old they are */
-        r->max_age_ms = r->max_bytes = -1;
 }
 
 int stream_store_start(struct stream *s)
@@ -234,7 +260,7 @@ int64_t stream_align_with_remote(struct stream *s)
 
     mutex_lock(&s->mu);
     if (!s->closed && !stream_is_aligned(s) && stream_remote_range(s, &remote)) {
-        restarts = s->restarting = !remote.inherited || log_end(s->log) == 0;
+        restarts = s->restarting = continues_after(s, &remote);
         end = restarts ? end : agreed_end(s, &remote);
     }
     mutex_unlock(&s->mu);

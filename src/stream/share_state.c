@@ -171,6 +171,28 @@ int64_t share_next(const struct share_state *s, const struct share_actor *a)
     return open_count(s) < a->max_open ? s->end : -1;
 }
 
+int64_t share_next_in_turn(const struct share_state *s, const struct share_actor *a, int64_t end,
+                           bool *failing)
+{
+    const struct share_run *least_tried = NULL;
+    int64_t other = -1;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct share_run *r = &s->runs[i];
+
+        if (r->state != SHARE_AVAILABLE || r->first >= end)
+            continue;
+        if (a->delivery_limit != SHARE_NO_DELIVERY_LIMIT || r->deliveries < SHARE_FAILING_FROM)
+            other = other < 0 ? r->first : other;
+        else if (least_tried == NULL || r->deliveries < least_tried->deliveries)
+            least_tried = r;
+    }
+    if (other < 0 && s->end < end && open_count(s) < a->max_open)
+        other = s->end;
+    *failing = least_tried != NULL && (*failing || other < 0);
+    return *failing ? least_tried->first : other;
+}
+
 uint64_t share_next_deadline(const struct share_state *s)
 {
     uint64_t at = UINT64_MAX;

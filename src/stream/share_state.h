@@ -22,6 +22,8 @@
 #include "kv/kv.h"
 
 enum { SHARE_BATCH_SLACK = 2000 }; /* allowed above `max_open`, to avoid splitting a batch */
+/* Without a delivery limit, a record that was delivered SHARE_FAILING_FROM times is *failing*. */
+enum { SHARE_NO_DELIVERY_LIMIT = INT32_MAX, SHARE_FAILING_FROM = 5 };
 
 enum share_run_state { SHARE_AVAILABLE, SHARE_ACQUIRED, SHARE_DONE };
 
@@ -68,6 +70,10 @@ void share_release_all(struct share_state *s, const struct share_actor *a);
 void share_clamp_to_log(struct share_state *s, int64_t log_start, int64_t log_end);
 /* The first offset that may be delivered; -1 while too many records are held. */
 int64_t share_next(const struct share_state *s, const struct share_actor *a);
+/* As share_next, but failing records take turns with the others below `end`, so that neither starve.
+ * *failing: in, whether it is their turn; out, whether the result is one. */
+int64_t share_next_in_turn(const struct share_state *s, const struct share_actor *a, int64_t end,
+                           bool *failing);
 uint64_t share_next_deadline(const struct share_state *s); /* UINT64_MAX: no lock */
 int64_t share_lag(const struct share_state *s, int64_t high_watermark);
 

@@ -194,7 +194,12 @@ struct stream_retention {
     int64_t max_age_ms; /* -1: for ever */
     int64_t max_bytes;  /* -1: unbounded */
     int64_t segment_ms; /* a batch that is too old for so long goes without its segment; 0: never */
+    /* These two restrict only the age limit. */
+    bool ages_from_append; /* records also stay for max_age_ms after their last write to a file or the bucket */
+    bool waits_for_sink;   /* records stay until stream_set_sink_progress has passed them */
 };
+/* The topic's sink has applied all records below the offset. It is 0 in each new leadership. */
+void stream_set_sink_progress(struct stream *s, int64_t offset);
 /* Drops whole segments that are too old or too much; of the active one all records, when they are too old.
  * Returns how many segments went. Background threads. */
 unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64_t now_ms);

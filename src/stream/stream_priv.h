@@ -35,6 +35,7 @@ struct stream {
     struct mutex mu;
     struct producers producers GUARDED_BY(mu);
     int64_t producers_end GUARDED_BY(mu); /* they are known up to here; a follower's log grows without them */
+    uint32_t recalled_generation GUARDED_BY(mu); /* log_producers_generation */
     struct buf arrivals GUARDED_BY(mu);   /* outbox_dedup.c */
     _Atomic int64_t trimmed_id_ms;        /* no trimmed entry had a later id: outbox_dedup.c */
     struct mutex txn_mu; /* behind mu, and never held while the disk is used: readers take it */
@@ -46,6 +47,9 @@ struct stream {
     _Atomic bool followed, promoted; /* follower_state.c */
     bool load_failed GUARDED_BY(mu); /* the producers do not match `txns` */
     _Atomic int64_t oldest_ms; /* of the first batch, when retention last read it */
+    _Atomic int64_t uneven_end;     /* from here on, each offset is a record that is not part of a transaction */
+    _Atomic int64_t unexamined_end; /* uneven_end does not cover the remote records below this offset */
+    _Atomic int64_t sink_progress;
     _Atomic int64_t trimmed;   /* remote.c: a start offset that the remote tier may not have stored yet */
     bool aligned GUARDED_BY(mu), restarting GUARDED_BY(mu); /* stream_align_with_remote */
     struct mutex wait_mu; /* behind mu and the log's own locks */
@@ -74,6 +78,7 @@ bool stream_table_is_stopping(const struct stream_table *t);
 
 bool stream_table_admits(const struct stream_table *t, uint32_t partition); /* appends; under the mutex of one of its streams */
 const char *stream_table_data_dir(const struct stream_table *t);
+uint32_t stream_table_level(const struct stream_table *t);
 /* Raises the maximum timestamp of a batch that is about to be appended, in both places, so that ids ascend. */
 void stream_keep_time(struct stream *s, uint8_t *data, struct batch_header *h, int64_t now_ms);
 /* Reads the snapshot and the batch headers behind it. */
@@ -85,8 +90,6 @@ bool stream_must_reload(const struct stream *s) REQUIRES(s->mu);
 /* Applies the batch at producers_end. */
 void stream_replay_batch(struct stream *s, struct txn_index *x, const struct batch_header *h, struct slice batch,
                          int64_t hw) REQUIRES(s->mu);
-/* A transactional batch that is read from the log, behind producers_note. */
-void stream_replay_txn(struct producers *ps, struct txn_index *x, const struct batch_header *h, struct slice batch);
 /* log_append_encoded for a transactional batch that is next in its sequence. */
 int stream_append_txn_batch(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t voucher,
                             int64_t *ret_base) REQUIRES(s->mu);
@@ -98,6 +101,8 @@ bool stream_snapshot_is_due(struct stream *s);
 size_t stream_segments(struct stream *s, struct log_segment_info **ret); /* the caller frees them */
 /* The start of the log under these limits, or -1; *ret_dropped whole segments lie below it. */
 int64_t stream_retained_start(struct stream *s, const struct stream_retention *r, int64_t now_ms, unsigned *ret_dropped);
+/* The offset from which the age limit deletes nothing. */
+int64_t stream_age_limit_end(const struct stream *s, const struct stream_retention *r);
 int stream_drop_local(struct stream *s, int64_t start);
 /* As stream_delete_records, but it does not wait for the remote tier. */
 int stream_trim(struct stream *s, int64_t offset, int64_t *ret_start);
@@ -105,9 +110,25 @@ int stream_trim(struct stream *s, int64_t offset, int64_t *ret_start);
 /* remote.c */
 struct remote_tier *stream_table_remote_tier(const struct stream_table *t); /* may be NULL */
 bool stream_is_aligned(struct stream *s) REQUIRES(s->mu);
-/* Trims the remote tier, and removes the limits from `r` unless that is empty then. */
-void stream_retain_remote(struct stream *s, struct stream_retention *r, int64_t now_ms);
+/* Trims the objects that have expired as a whole. */
+void stream_retain_remote(struct stream *s, const struct stream_retention *r, int64_t now_ms);
 int stream_store_start(struct stream *s);
+
+/* remote_producers.c */
+bool stream_stores_trimmed_state(const struct stream *s); /* the cluster's feature level allows it */
+/* Before the log of a tiered topic advances its start. */
+void stream_save_trimmed(struct stream *s, int64_t start) REQUIRES(s->mu);
+/* Adds what the log has kept of the batches below its start. False: that does not reach the start. */
+bool stream_recall_trimmed(struct stream *s, int64_t start) REQUIRES(s->mu);
+/* The same, if the leader has replaced all of that since. */
+void stream_recall_replaced(struct stream *s) REQUIRES(s->mu);
+/* Has the log forget the batches that the producers no longer have. */
+void stream_forget_trimmed(struct stream *s) REQUIRES(s->mu);
+
+static inline bool batch_is_uneven(const struct batch_header *h)
+{
+    return (h->attributes & BATCH_ATTR_TRANSACTIONAL) || h->record_count - 1 != h->last_offset_delta;
+}
 
 /* outbox_dedup.c: producers_note and log_advance_start, and with them what the log is to remember. */
 void stream_note_batch(struct stream *s, const struct batch_header *h, int64_t now_ms) REQUIRES(s->mu);

@@ -783,6 +783,11 @@ void stream_unwait(struct stream_waiter *w)
     stream_unref(s);
 }
 
+uint32_t stream_table_level(const struct stream_table *t)
+{
+    return log_store_level(t->store);
+}
+
 const char *stream_table_data_dir(const struct stream_table *t)
 {
     return t->data_dir;

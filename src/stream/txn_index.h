@@ -30,6 +30,11 @@ void txn_index_trim(struct txn_index *x, int64_t start, int64_t hw);
  * deleted. */
 void txn_index_forget_open(struct txn_index *x, struct producers *ps);
 
+/* Applies a transactional batch or a marker that is read from a log (txn_markers_and_lso.c). A stream calls it
+ * after producers_note. */
+void stream_replay_txn(struct producers *ps, struct txn_index *x, const struct batch_header *h,
+                       struct slice batch);
+
 int64_t txn_index_stable(const struct txn_index *x, int64_t hw);
 /* As stream_each_aborted. */
 void txn_index_each_aborted(const struct txn_index *x, int64_t from, int64_t to,

@@ -152,6 +152,7 @@ static int append_marker(struct stream *s, const struct stream_marker *m, int64_
     if (err == 0) {
         mutex_lock(&s->txn_mu);
         s->transactional = true;
+        s->uneven_end = offset + 1;
         apply_marker(&s->producers, &s->txns, m, offset, now_ms);
         txn_index_trim(&s->txns, 0, log_hw(s->log));
         mutex_unlock(&s->txn_mu);

@@ -19,7 +19,7 @@ check_PROGRAMS += bench-queue
 bench_queue_SOURCES = %D%/queue_engine.c
 bench_queue_LDADD = libqueue.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
 
-EXTRA_DIST += %D%/run %D%/vector_search.py %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/node_scaling.py %D%/failover_timers.py %D%/queue_failover.py %D%/topic_failover.py %D%/topic_vs_native_redis_stream.py %D%/head_of_line_blocking.py %D%/reassignment_cost.py %D%/cdc_cost.py %D%/topic_to_keys_sink.py %D%/redis_write_amplification.py %D%/management_api_many_queues.py
+EXTRA_DIST += %D%/run %D%/vector_search.py %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/node_scaling.py %D%/bus_encryption_cost.py %D%/failover_timers.py %D%/queue_failover.py %D%/topic_failover.py %D%/topic_vs_native_redis_stream.py %D%/head_of_line_blocking.py %D%/reassignment_cost.py %D%/cdc_cost.py %D%/topic_to_keys_sink.py %D%/redis_write_amplification.py %D%/management_api_many_queues.py
 
 # The comparison with current servers under their own load tools: make bench [BENCH_FLAGS="redis kafka"].
 EXTRA_DIST += %D%/compare

@@ -45,12 +45,12 @@ class Pod:
             return self.metadata["labels"].get(label[1], "")
         return {"status.hostIP": GATEWAY, "spec.nodeName": self.node}.get(path) or self.metadata[path.split(".")[1]]
 
-    def command_and_environment(self):
+    def command_and_environment(self, definition):
         env = {"KUBERNETES_SERVICE_HOST": GATEWAY, "KUBERNETES_SERVICE_PORT": str(PORT)}
         expand = functools.partial(re.sub, r"\$\((\w+)\)", lambda match: env[match[1]])
-        for entry in self.definition["env"]:
+        for entry in definition["env"]:
             env[entry["name"]] = expand(entry["value"]) if "value" in entry else self.value_from(entry["valueFrom"])
-        return list(map(expand, self.definition["command"] + self.definition["args"])), env
+        return list(map(expand, definition["command"] + definition["args"])), env
 
     def files_of(self, source):
         if "configMap" in source:
@@ -65,6 +65,10 @@ class Pod:
         if claim := source.get("persistentVolumeClaim"):
             return volume(claim["claimName"])
         path = WORK / "pods" / self.metadata["uid"] / source["name"]
+        if "emptyDir" in source:
+            path.mkdir(parents=True, exist_ok=True)
+            path.chmod(0o777)
+            return path
         version = path / ("..%d" % time.time_ns())
         version.mkdir(parents=True)
         for name, text in self.files_of(source).items():
@@ -80,13 +84,13 @@ class Pod:
     def sync_volumes(self):
         return {source["name"]: self.write_volume(source) for source in self.spec["volumes"]}
 
-    def start_container(self):
+    def start_container(self, definition):
         paths = self.sync_volumes()
-        mounts = [(paths[m["name"]], m["mountPath"], not m.get("readOnly")) for m in self.definition["volumeMounts"]]
+        mounts = [(paths[m["name"]], m["mountPath"], not m.get("readOnly")) for m in definition["volumeMounts"]]
         names = [self.name, "%s.%s.%s" % (self.name, self.spec["subdomain"], DOMAIN)]
         user = self.spec["securityContext"]["runAsUser"]
-        read_only = self.definition["securityContext"]["readOnlyRootFilesystem"]
-        self.container = Container(names, self.address, *self.command_and_environment(), mounts, user, read_only)
+        read_only = definition["securityContext"]["readOnlyRootFilesystem"]
+        return Container(names, self.address, *self.command_and_environment(definition), mounts, user, read_only)
 
     def set_ready(self, ready):
         self.ready = ready
@@ -137,7 +141,11 @@ class Pod:
     def run(self):
         binding = {"metadata": {"name": self.name}, "target": {"name": self.node}}
         api(CORE + "pods/%s/binding" % self.name, "POST", binding)
-        self.start_container()
+        for definition in self.spec.get("initContainers", []):
+            container = self.start_container(definition)
+            container.process.wait(120)
+            assert container.stop(0) == 0, "%s: the init container %s failed" % (self.name, definition["name"])
+        self.container = self.start_container(self.definition)
         self.set_ready(False)
         self.probe_until_deleted()
         while not self.deleted:

@@ -93,7 +93,17 @@ def a_backup_is_scheduled_for_a_pod_that_serves_no_clients():
 @test
 def invalid_values_are_explained():
     for values, expected in INVALID:
-        assert expected in error_of("template", values=values), values
+        assert expected in error_of("template", "--set=auth.existingSecret=own", values=values), values
+
+
+@test
+def a_deleted_secret_stops_the_upgrade():
+    helm("install", "s-gomsg", values={"replicas": 0})
+    api(CORE + "secrets/s-gomsg", "DELETE")
+    assert "restore the Secret" in error_of("upgrade", "s-gomsg", values={"replicas": 0})
+    helm("upgrade", "s-gomsg", values={"replicas": 0, "auth": {"existingSecret": "own"}})
+    assert "the pods use the Secret own" in error_of("upgrade", "s-gomsg", values={"replicas": 0})
+    run("helm", "uninstall", "s-gomsg")
 
 
 @test

@@ -262,7 +262,8 @@ class Committer(Client):
             if kind == "r":
                 op.value = value
         else:
-            op.outcome, op.end, op.note = (UNKNOWN, op.end, "error 7") if error == 7 else (FAIL, time.monotonic(), RETRIABLE.get(error, str(error)))
+            # Kafka also reports a commit whose outcome is unknown as COORDINATOR_NOT_AVAILABLE.
+            op.outcome, op.end, op.note = (UNKNOWN, op.end, RETRIABLE[error]) if error in (7, 15) else (FAIL, time.monotonic(), RETRIABLE.get(error, str(error)))
             self.coordinator = None
             if error not in RETRIABLE:
                 self.strange("offset of %s (%s): error %d" % (self.group, kind, error))

@@ -175,6 +175,8 @@ class Drill:
     def account_and_rejoin(self, point_ms):
         self.east.start().wait_healthy()
         self.net.heal()
+        eventually(lambda: self.east.status()["role"] == "demoted", 60)
+        self.next_command("promote")
         kept = [[int(v) for v in w.read(self.west)] for w in self.writers]
         for w, numbers in zip(self.writers, kept, strict=True):
             missing = set(w.acknowledged) - set(numbers)

@@ -294,7 +294,7 @@ endif
 fuzz_object_storage_SOURCES = %D%/fuzz_object_storage.c $(FUZZ_MAIN)
 fuzz_object_storage_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"object_storage\"
 fuzz_object_storage_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
-fuzz_object_storage_LDADD = libserver.a libs3.a libsasl.a libbase.a $(EXPAT_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
+fuzz_object_storage_LDADD = $(GOMSGD_LIBS) $(EXPAT_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
 EXTRA_DIST += %D%/corpus/object_storage/error %D%/corpus/object_storage/index %D%/corpus/object_storage/listing
 
 check_PROGRAMS += fuzz-search

@@ -178,7 +178,7 @@ def each_restarts_and_comes_back_with_what_it_knew():
         for m in c.members:
             m.stop()
             m.start()
-            eventually(lambda: "kept" in vhosts(m))
+            eventually(lambda: "kept" in vhosts(m), retry="CLUSTERDOWN")
         for m in c.members:
             m.kill()
         for m in c.members:
@@ -317,7 +317,7 @@ def another_number_of_partitions_is_refused():
 def a_wrong_or_missing_secret_is_refused():
     with Cluster(3, "--cluster.secret=right") as c:
         stranger(c, "--cluster.secret=wrong", words=("cluster.secret",))
-        stranger(c, words=("cluster.secret",))
+        stranger(c, "--cluster.secret=", "--security.allow_unauthenticated=true", words=("cluster.secret",))
 
 
 @test("slow", "faults")

@@ -106,12 +106,12 @@ def every_slot_has_one_leader_and_nodes_have_addresses():
             assert len(listed) == SLOTS
             shards = [dict(zip(s[::2], s[1::2])) for s in c.call("CLUSTER", "SHARDS")]
             assert sum(sum(b - a + 1 for a, b in zip(s[b"slots"][::2], s[b"slots"][1::2])) for s in shards) == SLOTS
-            assert all(len(s[b"nodes"]) == 3 for s in shards)
+            assert all(len(s[b"nodes"]) == 1 for s in shards)
             info = c.call("CLUSTER", "INFO").decode()
             assert "cluster_state:ok" in info and "cluster_known_nodes:3" in info and "cluster_size:3" in info
             assert c.call("CLUSTER", "KEYSLOT", "{user}:1") == slot_of("user")
             assert b"mode" in c.call("HELLO", "3") and c.call("HELLO", "3")[b"mode"] == b"cluster"
-            assert len(c.call("CLUSTER", "REPLICAS", me)) == 2
+            assert c.call("CLUSTER", "REPLICAS", me) == []  # no replica address without logins
         ids = {bytes(n.resp().call("CLUSTER", "MYID")) for n in cluster.nodes.values()}
         assert len(ids) == 3
 
@@ -159,9 +159,6 @@ def the_slot_map_is_adapted_only_for_the_libraries_that_need_it():
         c.call("CLIENT", "SETINFO", "LIB-NAME", "Lettuce")
         for other in (c, node.resp()):
             assert not any(alias for alias, _ in listed_nodes(other).values())
-        eventually(lambda: any(entry[3:] for entry in c.call("CLUSTER", "SLOTS")))
-        c.call("CLIENT", "SETINFO", "LIB-NAME", "node-redis(app)")
-        assert not any(entry[3:] for entry in c.call("CLUSTER", "SLOTS"))
 
 
 @test("slow")

@@ -64,7 +64,7 @@ def settings_users_and_vhosts_change():
         ctl(node, "vhost", "add", "team", code=1)
         assert {v["name"] for v in json.loads(ctl(node, "--json", "vhost", "list"))} == {"/", "team"}
         Amqp(node.ports["amqp"], vhost="team").declare("q")
-        ctl(node, "user", "add", "ada", "secret", "monitoring")
+        ctl(node, "user", "add", "ada", "secret", "management")
         Amqp(node.ports["amqp"], user="ada", password="secret")
         try:
             Amqp(node.ports["amqp"], user="ada", password="wrong")
@@ -72,7 +72,7 @@ def settings_users_and_vhosts_change():
         except (AmqpClosed, EOFError, ConnectionResetError):
             pass
         users = {u["name"]: u for u in json.loads(ctl(node, "--json", "user", "list"))}
-        assert users["ada"]["tags"] == "monitoring" and users["ada"]["vhosts"] == ["/"], users
+        assert users["ada"]["tags"] == "management" and users["ada"]["vhosts"] == ["/"], users
         ctl(node, "user", "delete", "ada")
         ctl(node, "user", "delete", "ada", code=1)
         ctl(node, "vhost", "delete", "team")

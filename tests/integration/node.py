@@ -120,6 +120,8 @@ class Node:
         self._kill()
         problems = self.problems()
         if show_log:
+            warnings = [line for line in self.log().splitlines() if " level=warn " in line]
+            print("---- %s (last warnings)" % self.log_path, *warnings[-15:], sep="\n")
             print("---- %s (last lines)" % self.log_path, self.tail(), sep="\n", flush=True)
         if not self.keep:
             shutil.rmtree(self.root, ignore_errors=True)
@@ -131,21 +133,31 @@ class Node:
     def listen_options(self):
         return ["--%s.listen=%s:%d" % (p, self.host, self.ports[p]) for p in PROTOCOLS if p in self.ports]
 
-    def ack_options(self):
+    def _file_has_secret(self):
+        files = [pathlib.Path(a.removeprefix("--config=")) for a in self.args if a.startswith("--config=")]
+        return any(f.exists() and re.search(rb"\bsecret: *[^' ]|\bsecret: *'[^']", f.read_bytes()) for f in files)
+
+    def harness_options(self):
         """Each node stands for a machine. Leaves alone what the test sets itself, and earlier releases."""
         own = " ".join([*self.args, *getattr(self.cluster, "config", ())])
+        has_seeds = "--cluster.seeds=127." in own or (self.cluster is not None and self.cluster.net is None)
+        secret = ["--cluster.secret=of the tests"] * (has_seeds and "cluster.secret" not in own and not self._file_has_secret())
         if self.program != os.path.join(BUILD, "gomsgd"):
-            return []
+            return secret
         options = {} if self.cluster is None else {"node.machine": os.path.basename(self.root)}
+        if has_seeds:  # the harness has not reserved that port
+            options["resp.replica_port_offset"] = "0"
+        if "--config" not in own:  # most tests create users, and then inspect the node without a login
+            options["security.trust_loopback"] = "true"
         if declared.weak_acks and "--config" not in own:
             options |= WEAK_ACKS
-        return ["--%s=%s" % option for option in options.items() if option[0] not in own]
+        return secret + ["--%s=%s" % option for option in options.items() if option[0] not in own]
 
     def command(self):
         options = self.listen_options() if self.cluster is None else self.cluster.options_of(self)
         if self.cluster is None and declared.threads:  # no test depends on the number of cores
             options.append("--node.threads=%d" % declared.threads)
-        return self.prefix + [self.program, "--node.data_dir=" + self.data] + options + self.ack_options() + self.args
+        return self.prefix + [self.program, "--node.data_dir=" + self.data] + options + self.harness_options() + self.args
 
     def start(self, wait="default", timeout=30, env=None):
         """Starts the process and waits until it is "ready", or only listening for "resp", or (None) not at all."""
@@ -443,6 +455,13 @@ class Node:
         return n
 
 
+def waits_for_condition(task):
+    """Whether a stopped thread was interrupted in pthread_cond_timedwait, where it holds no lock."""
+    futex, wait_bitset = {"x86_64": "202", "aarch64": "98"}[os.uname().machine], 9
+    number, *arguments = (task / "syscall").read_text().split()
+    return number == futex and int(arguments[1], 16) & 0x7F == wait_bitset
+
+
 @contextlib.contextmanager
 def thread_held(pid, name):
     """One thread of a child process stands still, as if the scheduler had forgotten it."""
@@ -450,9 +469,18 @@ def thread_held(pid, name):
     tasks = "/proc/%d/task" % pid
     thread = next(int(t) for t in os.listdir(tasks) if pathlib.Path(tasks, t, "comm").read_text() == name + "\n")
     libc = ctypes.CDLL(None, use_errno=True)
-    for request in (seize, interrupt):
-        assert libc.ptrace(request, thread, None, None) == 0, os.strerror(ctypes.get_errno())
-    os.waitpid(thread, any_child)
+
+    def hold():
+        for request in (seize, interrupt):
+            assert libc.ptrace(request, thread, None, None) == 0, os.strerror(ctypes.get_errno())
+        os.waitpid(thread, any_child)
+        # The sync thread sends replies in a worker's place. Holding it there would hold that worker too.
+        if name != "sync" or waits_for_condition(pathlib.Path(tasks, str(thread))):
+            return True
+        libc.ptrace(detach, thread, None, None)
+        return False
+
+    eventually(hold, every=0.001)
     try:
         yield
     finally:

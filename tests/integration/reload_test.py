@@ -299,6 +299,8 @@ def started(node):
 OF_LOGINS = ["kafka.max_reauth"] + ["security." + name for name in (
     "allow_unauthenticated", "trust_loopback", "login_timeout", "max_pending_logins", "login_failure_rate", "max_user_connections")]
 OF_METRICS = ["http.metrics_objects"]  # ops/metrics_test.py
+OF_UPLOADS = ["s3.upload_rate"]  # s3/client_test.py
+OF_UPLOADS += ["s3.deletion_grace"]  # s3/tiering_test.py
 OF_THE_LAYOUT = ["resp.mode"]  # resp/mode_change_test.py
 OF_CACHE_MODE = ["kv.persistence"]  # resp/cache_mode_test.py
 # ops/per_engine_accounting_test.py, ops/noisy_neighbour_test.py
@@ -317,7 +319,7 @@ OF_THE_CLEANER += ["log.erase_interval"]  # ops/data_erasure_test.py
 def every_option_that_can_be_changed_has_a_row():
     with open(os.path.join(TOP, "src", "config", "options.def")) as f:
         table = re.findall(r"^OPTION\((\w+), (\w+), [^\n]* (?:RELOAD|SHARED), ", f.read(), re.M)
-    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_ACK_LEVELS, *OF_REQUEUE_ORDER, *OF_DEAD_LETTERS, *OF_QUEUES, *OF_BUDGETS, *OF_THE_CLEANER, *OF_THE_LAYOUT]) == sorted("%s.%s" % o for o in table)
+    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_ACK_LEVELS, *OF_REQUEUE_ORDER, *OF_DEAD_LETTERS, *OF_QUEUES, *OF_BUDGETS, *OF_THE_CLEANER, *OF_UPLOADS, *OF_THE_LAYOUT]) == sorted("%s.%s" % o for o in table)
 
 
 @test("slow")

@@ -43,9 +43,11 @@ class Bucket:
         return subprocess.run(command, input=body, capture_output=True, check=True).stdout
 
     def objects(self, prefix=""):
+        """Without the claims and manifests of tiered topics, unless the prefix selects them."""
         page = self.request("GET", "?list-type=2&prefix=" + quote(prefix, safe="")).decode()
         assert "<IsTruncated>false" in page
-        return [key for key in re.findall("<Key>(.*?)</Key>", page) if not key.endswith("/")]
+        keys = [key for key in re.findall("<Key>(.*?)</Key>", page) if not key.endswith("/")]
+        return [key for key in keys if "tiering/" not in key[len(prefix) :]]
 
     def get(self, key):
         return self.request("GET", "/" + key)

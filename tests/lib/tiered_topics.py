@@ -7,7 +7,9 @@ from kafka_txn import Consumer, ask
 from node import eventually
 from wire import batch
 
-OPTIONS = f"--s3.bucket={NAME}", "--cluster.total_partitions=4"
+DEFAULT_GRACE = f"--s3.bucket={NAME}", "--cluster.total_partitions=4"
+OPTIONS = *DEFAULT_GRACE, "--s3.deletion_grace=0"
+NO_GRACE = {"s3.bucket": NAME, "s3.deletion_grace": "0"}
 TIERED = {"remote.storage.enable": "true"}
 NOTHING_LOCAL = TIERED | {"local.retention.ms": "1"}
 TOPIC_RESOURCE, SET, INVALID_CONFIG = 2, 0, 40

@@ -16,6 +16,7 @@ import sample_data_level_13
 import sample_data_level_14
 from admin_tools import admin
 from archives import unpack
+from backup_load import drain
 from backups import ctl
 from buckets import NAME, moto
 from corruption import set_boot_id
@@ -27,7 +28,7 @@ from redis_failover_client import UNKNOWN
 from redis_failover_client import Client as KeyClient
 from redis_mode import await_mode
 from runner import run_tests, test
-from sample_data import check
+from sample_data import KEYS, RECORDS, check
 from wire import Amqp
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
@@ -109,6 +110,19 @@ def a_backup_restores(release, size):
         if release in FROM_LEVEL_13:
             admin(node, "shovel", "enable", "mover")
         check_all(release, [node], SIZES[size])
+
+
+@test("slow", cases={f"{r.name}_{size}-selective": (r, size) for r in WITH_BACKUPS for size in SIZES})
+def objects_of_a_backup_restore_into_a_running_node(release, size):
+    with extracted(release, f"{size}-backup") as folder, Node("--cluster.total_partitions=4").start() as node:
+        at, backup = ("-d", node.data), folder / "backup"
+        ctl(*at, "exchange", "create", "orders", "--type", "topic")
+        assert ctl(*at, "topic", "restore", backup, "events")["records"] == 3 * RECORDS - 15
+        assert ctl(*at, "queue", "restore", backup, "work")["bindings"] == 1
+        assert drain(Amqp(node.ports["amqp"]), "work") == [b"order %d" % i for i in range(20, 60)]
+        assert ctl(*at, "keys", "restore", backup, "string:*")["keys"] == KEYS
+        ctl(*at, "keys", "restore", backup, "list")
+        assert node.resp().call("LRANGE", "list", 0, -1) == [b"%d" % i for i in range(3, 400)]
 
 
 @test(

@@ -7,8 +7,9 @@ passed=0 failed=0
 case "$*" in
 "") tier=check ;;
 --slow) tier=slow ;;
+--long) tier=long ;;
 *)
-    echo "usage: $0 [--slow]" >&2
+    echo "usage: $0 [--slow | --long]" >&2
     exit 2
     ;;
 esac

@@ -6,6 +6,7 @@
 #include "base/vec.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/acl/principal.h"
+#include "cluster/topology/acl/queue_sources.h"
 #include "cluster/topology/events/events.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/object.h"
@@ -128,6 +129,15 @@ static bool add_table_rule(const struct topo_rule *rule, void *arg)
 {
     struct access_rights *r = arg;
 
+    /* Of these rules, only those for routing keys are evaluated here: as a grant of no operation. */
+    if (rule_ends_default(rule)) {
+        struct topo_rule empty_grant = *rule;
+
+        empty_grant.deny = false;
+        if (rule->kind == RULE_ROUTING_KEY)
+            add(r, &empty_grant, 0, false);
+        return true;
+    }
     if (!rule->deny || r->tagged != TOPO_ADMINISTERS)
         add(r, rule, 0, false);
     return true;
@@ -393,6 +403,8 @@ static bool denies_keys(struct slice glob, const void *arg)
 static bool exposes_keys(const struct access_rights *r, const struct topology *v,
                          const struct access_request *q)
 {
+    if (q->carried_keys)
+        return r->scope.keys_closed || r->denied[RULE_KEY].count != 0;
     if (r->scope.keys_closed)
         return key_bridge_any(v, q, NULL, NULL);
     return r->denied[RULE_KEY].count != 0 && key_bridge_any(v, q, denies_keys, &(struct client){r, q->host});
@@ -414,6 +426,13 @@ static bool follows_from_grant(const struct access_rights *r, const struct topol
     return q->by_redis || (queue != NULL && queue->owns_topic); /* access_decide checks the queue's rules */
 }
 
+/* The names under which clients work on a server without users. Only they may operate it without a grant. */
+static bool is_built_in(const struct access_rights *r)
+{
+    return r->scope.is_public || slice_eq(r->user, ACCESS_REDIS_ANONYMOUS) ||
+           slice_eq(r->user, ACCESS_KAFKA_ANONYMOUS);
+}
+
 static struct access_verdict kafka_default(const struct access_rights *r, const struct topology *v,
                                            const struct access_request *q)
 {
@@ -421,8 +440,10 @@ static struct access_verdict kafka_default(const struct access_rights *r, const 
         return verdict(true, "the user is an administrator");
     if (is_audit_topic(q))
         return verdict(false, "the audit topic is for administrators and users allowed by a rule");
-    if (topo_rules_cover(v, q->kind, q->name))
+    if (topo_acls_cover(v, q->kind, q->name))
         return verdict(false, "rules name the resource, and none of them allows this");
+    if (!q->only_acls_count && topo_rules_cover(v, q->kind, q->name))
+        return verdict(false, "deleted rules named the resource, and no rule allows this");
     if (q->needs_rule && !is_use_of_queue(v, q))
         return verdict(false, "no rule allows it");
     if (r->scope.kafka_closed && !follows_from_grant(r, v, q))
@@ -438,10 +459,13 @@ static struct access_verdict kafka_default(const struct access_rights *r, const 
     if (q->kind == RULE_CLUSTER && (q->operations & MAY_ALTER) &&
         !(slice_eq(r->user, ACCESS_KAFKA_ANONYMOUS) && q->local))
         return verdict(false, "this needs an administrator, or a rule that allows it");
+    if (q->kind == RULE_CLUSTER && (q->operations & (MAY_ALTER_CONFIGS | MAY_CLUSTER_ACTION)) &&
+        !is_built_in(r))
+        return verdict(false, "this needs an administrator, or a rule that allows it");
     return verdict(true, "no rule names the resource");
 }
 
-/* As in RabbitMQ, all routing keys are allowed until the user has a topic permission on the exchange. */
+/* As in RabbitMQ, all routing keys are allowed until the user gets a topic permission on the exchange. */
 static struct access_verdict routing_key_default(const struct access_rights *r,
                                                  const struct access_request *q)
 {
@@ -449,8 +473,40 @@ static struct access_verdict routing_key_default(const struct access_rights *r,
 
     for (uint32_t i = 0; i < list->count; i++)
         if (is_within(&list->items[i], q))
-            return verdict(false, "the user has rules for this exchange, and none of them allows this");
+            return verdict(false, "the user has or had rules for this exchange, and none allows this");
     return verdict(true, "the user has no rule that allows routing keys on this exchange");
+}
+
+static bool covers_exchange(const struct entry *e, const struct access_request *q)
+{
+    return (e->operations & q->operations) && is_within(e, q) &&
+           (e->hosts.bits == 0 || rule_hosts_have(&e->hosts, q->host));
+}
+
+bool access_allows_all_routing_keys(const struct access_rights *r, const struct access_request *q)
+{
+    const struct entries *denied = &r->denied[RULE_ROUTING_KEY], *allowed = &r->allowed[RULE_ROUTING_KEY];
+
+    for (uint32_t i = 0; i < denied->count; i++)
+        if (covers_exchange(&denied->items[i], q))
+            return false;
+    for (uint32_t i = 0; i < allowed->count; i++) {
+        const struct entry *e = &allowed->items[i];
+        bool matches_all = e->test == REGEX
+                               ? permission_pattern_matches_all(e->rule->name)
+                               : e->rule->form != RULE_PREFIX && slice_eq(e->rule->name, RULE_ANY);
+
+        if (matches_all && covers_exchange(e, q))
+            return true;
+    }
+    return routing_key_default(r, q).allowed;
+}
+
+static bool loopback_suffices(const struct access_rights *r, enum access_verb verb)
+{
+    if (verb == ACCESS_CHANGES)
+        return is_built_in(r) && r->scope.restricted == 0;
+    return r->scope.restricted == 0 || !r->redis_protected || slice_eq(r->user, ACCESS_REDIS_ANONYMOUS);
 }
 
 /* Every local account can reach 127.0.0.1. Such a client may operate the node, but not make itself an
@@ -459,10 +515,7 @@ static struct access_verdict verb_default(const struct access_rights *r, const s
 {
     if (r->tagged >= (q->verb == ACCESS_READS ? TOPO_MONITORS : TOPO_ADMINISTERS))
         return verdict(true, "the user has the required tag");
-    if (q->local && r->scope.restricted != 0 && !q->by_redis &&
-        (q->verb != ACCESS_READS || (r->redis_protected && !slice_eq(r->user, ACCESS_REDIS_ANONYMOUS))))
-        return verdict(false, "a restricted user needs a tag or a rule, on the server's machine too");
-    if (q->verb != ACCESS_GRANTS && q->local)
+    if (q->local && q->verb != ACCESS_GRANTS && (q->by_redis || loopback_suffices(r, q->verb)))
         return verdict(true, "the client is on the server's machine");
     return verdict(false, q->verb == ACCESS_READS ? "this needs the tag monitoring or administrator"
                                                   : "this needs the tag administrator");
@@ -687,7 +740,22 @@ bool access_allows_redis_stream(const struct access_rights *r, const struct topo
     if (r->scope.keys_closed)
         return access_is_granted(r, v, &cluster);
     return decide(r, v, &cluster).allowed ||
-           (u != NULL && u->rules.len == 0 && !u->confined && (of_key.allowed || of_key.rule == NULL));
+           (u != NULL && user_has_initial_rights(u) && (of_key.allowed || of_key.rule == NULL));
+}
+
+bool access_withholds_source(const struct access_rights *r, const struct topology *v,
+                             const struct queue_source *source, const uint8_t *host, bool local)
+{
+    struct access_request q = {.kind = RULE_EXCHANGE,
+                               .operations = MAY_READ,
+                               .name = source->exchange,
+                               .vhost = source->vhost,
+                               .host = host,
+                               .carried_keys = source->is_former};
+
+    if (slice_eq(q.vhost, EVENTS_VHOST) && slice_eq(q.name, EVENTS_EXCHANGE))
+        return !access_allows_events(r, host, local);
+    return exposes_keys(r, v, &q) && !decide(r, v, &q).allowed;
 }
 
 void access_digest_of_keys(const struct access_rights *r, uint32_t selector, struct access_digest *ret)

@@ -37,7 +37,9 @@ struct access_request {
     bool local;            /* trusted local client (login_is_local) */
     bool by_queue;         /* topic used as a stream queue, whose rules were checked */
     bool needs_rule;       /* a Kafka resource is denied even if no rule names it */
+    bool only_acls_count;  /* as in Kafka, a resource is open again when its last ACL is deleted */
     bool by_redis;         /* the user's Redis ACL allows this very key or command */
+    bool carried_keys;     /* the exchange counts as the target of a capture of all keys */
     uint32_t selector;     /* of keys and channels */
     bool is_pattern;       /* the name is a glob; all matches must be allowed */
     bool is_prefix;        /* all names that begin with it must be allowed */
@@ -56,6 +58,8 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
 /* The same for some resource of the kind, whatever its name. */
 bool access_allows_some(const struct access_rights *r, const struct topology *v,
                         const struct access_request *q);
+/* Whether every routing key is allowed on the exchange of `q`, whose name is ignored. */
+bool access_allows_all_routing_keys(const struct access_rights *r, const struct access_request *q);
 /* In every protocol, receiving topology events requires permission for this subcommand. */
 #define ACCESS_EVENTS_VERB SLICE_LIT("cluster.events")
 bool access_allows_events(const struct access_rights *r, const uint8_t *host, bool local);
@@ -68,6 +72,11 @@ bool access_allows_as_in_kafka(const struct topology *v, struct slice user, cons
 /* Whether an option is Redis' own (resp.*, kv.*). All others are broker settings. */
 bool access_is_redis_option(struct slice name);
 const struct user_scope *access_scope(const struct access_rights *r);
+
+/* Whether the exchange carries or carried keys or topology events that this user could not bind a queue to. */
+struct queue_source;
+bool access_withholds_source(const struct access_rights *r, const struct topology *v,
+                             const struct queue_source *source, const uint8_t *host, bool local);
 
 /* A prefix-only summary of the key rules, which decides the common case in a few comparisons. Deny rules come
  * first and are complete; some allow rules may be missing. */

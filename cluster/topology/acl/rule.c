@@ -220,29 +220,56 @@ static bool has_keys_from(const struct topology *v, const uint8_t *prefix, size_
            memcmp(key.data, prefix, len) == 0;
 }
 
-bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name)
+static bool find_acl(const struct topo_rule *r, void *arg)
+{
+    bool *found = arg;
+
+    *found = !rule_ends_default(r);
+    return !*found;
+}
+
+static bool has_rules_from(const struct topology *v, const uint8_t *prefix, size_t len, bool only_acls)
+{
+    bool found = has_keys_from(v, prefix, len);
+
+    if (found && only_acls)
+        pmap_each_prefix(&v->rules, slice_of(prefix, len), visit_rule, &(struct visit){find_acl, &found});
+    return found;
+}
+
+static bool is_covered(const struct topology *v, enum rule_kind kind, struct slice name, bool only_acls)
 {
     uint8_t key[2 + RULE_TEXT_MAX + 1] = {(uint8_t)kind, RULE_LITERAL, '*', 0};
     size_t n = name.len == 0 ? 0 : strnlen((const char *)name.data, MIN_OF(name.len, (size_t)RULE_TEXT_MAX));
 
-    if (has_keys_from(v, key, 4))
+    if (has_rules_from(v, key, 4, only_acls))
         return true;
     if (n == 0)
         return false;
     memcpy(key + 2, name.data, n);
     key[2 + n] = 0;
-    if (n == name.len && has_keys_from(v, key, 2 + n + 1))
+    if (n == name.len && has_rules_from(v, key, 2 + n + 1, only_acls))
         return true;
     key[1] = RULE_PREFIX;
     for (size_t i = 1; i <= n && has_keys_from(v, key, 2 + i); i++) {
         uint8_t next = key[2 + i];
 
         key[2 + i] = 0;
-        if (has_keys_from(v, key, 2 + i + 1))
+        if (has_rules_from(v, key, 2 + i + 1, only_acls))
             return true;
         key[2 + i] = next;
     }
     return false;
+}
+
+bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name)
+{
+    return is_covered(v, kind, name, false);
+}
+
+bool topo_acls_cover(const struct topology *v, enum rule_kind kind, struct slice name)
+{
+    return is_covered(v, kind, name, true);
 }
 
 /* ---- RabbitMQ's permissions ---- */

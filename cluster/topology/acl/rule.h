@@ -54,6 +54,13 @@ struct topo_rule {
     bool deny;
 };
 
+/* Some defaults apply only while no rule exists. When such a rule is removed, the state machine stores a deny
+ * rule for the operation "default" in its place, so that the removal gives nobody more access. */
+static inline bool rule_ends_default(const struct topo_rule *r)
+{
+    return r->deny && r->operations == MAY_DEFAULT;
+}
+
 /* Returns why the rule is invalid, or NULL. The state machine uses this, so it must never become stricter. */
 const char *rule_check(const struct topo_rule *r);
 void rule_put(struct buf *out, const struct topo_rule *r);
@@ -73,12 +80,16 @@ void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule 
 /* Visits the rules of `user`, or all rules if user.data is NULL. */
 void topo_each_rule_of(const struct topology *v, struct slice user,
                        bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
+/* The id of a TOPO_USER_CHANGED whose user was deleted. Another user may have that name by now. */
+enum { TOPO_USER_IS_GONE = 1 };
 /* Whether a user of this name was deleted while Kafka ACLs named it. Only an upgrade records "unknown". */
 enum user_deletion { USER_NOT_DELETED, USER_DELETED, USER_DELETION_UNKNOWN };
 enum user_deletion topo_user_deletion(const struct topology *v, struct slice user);
 bool topo_rule_exists(const struct topology *v, const struct topo_rule *r);
 /* Whether a literal or prefixed rule, of whatever user, matches the resource. */
 bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name);
+/* The same, but only for the rules that Kafka lists: none for which rule_ends_default is true. */
+bool topo_acls_cover(const struct topology *v, enum rule_kind kind, struct slice name);
 /* Converts a RabbitMQ permission to rules. */
 void topo_permission_rules(const struct topo_permission *p, bool (*fn)(const struct topo_rule *r, void *arg),
                            void *arg);

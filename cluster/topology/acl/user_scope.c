@@ -19,20 +19,43 @@ bool user_is_redis_only(const struct topo_user *u)
     return u != NULL && topo_user_has_rule(u, SLICE_LIT(USER_ACL_REDIS_ONLY));
 }
 
-/* Channels do not count: ACL SETUSER gives a new user none, even with "~* +@all". */
+bool user_tags_only_monitor(struct slice tags)
+{
+    return topo_user_has_tag(&(struct topo_user){.tags = tags}, "monitoring") && !topo_tags_administer(tags);
+}
+
+bool user_has_initial_rights(const struct topo_user *u)
+{
+    return !u->confined && !slice_eq(u->name, ACCESS_REDIS_ANONYMOUS) &&
+           (u->rules.len == 0 || topo_user_has_rule(u, SLICE_LIT(USER_ACL_INITIAL)));
+}
+
+const char *user_initial_rights(struct slice tags)
+{
+    return topo_tags_administer(tags)     ? USER_RIGHTS_OF_ADMINISTRATOR
+           : user_tags_only_monitor(tags) ? USER_RIGHTS_OF_MONITOR
+                                          : USER_RIGHTS_OF_APPLICATION;
+}
+
+/* Channels do not count: ACL SETUSER gives a new user none, even with "~* +@all". Selectors only add rights. */
 static bool acl_is_restricted(const struct topo_user *u)
 {
-    const uint8_t *selectors;
-    size_t len = u->rules.len;
+    bool began_as_application =
+        user_has_initial_rights(u) || topo_user_has_rule(u, SLICE_LIT(USER_ACL_EDITED));
 
-    if (len == 0)
-        return u->confined && !slice_eq(u->name, ACCESS_REDIS_ANONYMOUS);
-    selectors = memmem(u->rules.data, len, " (", 2);
-    if (selectors != NULL) /* they only add rights */
-        len = (size_t)(selectors - u->rules.data);
+    if (u->rules.len == 0)
+        return !slice_eq(u->name, ACCESS_REDIS_ANONYMOUS) && (u->confined || user_tags_only_monitor(u->tags));
+    for (struct slice rest = u->rules; rest.len != 0 && rest.data[0] != '(';) {
+        struct slice word = slice_cut(&rest, ' ');
+
+        if (began_as_application && slice_eq(word, SLICE_LIT("-@admin")))
+            continue;
+        if (slice_begins_with(word, SLICE_LIT("-")) || slice_begins_with(word, SLICE_LIT("db=")) ||
+            slice_eq(word, SLICE_LIT("resetdbs")))
+            return true;
+    }
     return user_is_redis_only(u) || !topo_user_has_rule(u, SLICE_LIT("~*")) ||
-           !topo_user_has_rule(u, SLICE_LIT("+@all")) || memmem(u->rules.data, len, " -", 2) != NULL ||
-           memmem(u->rules.data, len, " db=", 4) != NULL || topo_user_has_rule(u, SLICE_LIT("resetdbs"));
+           !topo_user_has_rule(u, SLICE_LIT("+@all"));
 }
 
 bool user_acl_names_subcommand(const struct topology *v, struct slice name, struct slice subcommand)
@@ -62,9 +85,16 @@ bool permission_is_restricted(const struct topo_permission *p)
            !permission_pattern_matches_all(p->read);
 }
 
+bool permission_is_initial(const struct topo_permission *p)
+{
+    return p != NULL && slice_eq(p->vhost, SLICE_LIT("/")) && !permission_is_restricted(p);
+}
+
 struct summary {
     unsigned restricted;
-    bool has_kafka_rules, has_other_grants, has_default_vhost;
+    bool has_kafka_rules, has_other_grants;
+    bool uses_amqp;         /* it has or had a right in a vhost */
+    bool has_default_vhost; /* with full permission */
 };
 
 static bool add_permission(struct slice key, void *value, void *arg)
@@ -73,11 +103,8 @@ static bool add_permission(struct slice key, void *value, void *arg)
     struct summary *s = arg;
 
     (void)key;
-    s->has_other_grants = true;
-    if (permission_is_restricted(p))
-        s->restricted |= RESTRICTED_IN_AMQP;
-    else if (slice_eq(p->vhost, SLICE_LIT("/")))
-        s->has_default_vhost = true;
+    s->has_other_grants = s->uses_amqp = true;
+    s->has_default_vhost |= permission_is_initial(p);
     return true;
 }
 
@@ -92,6 +119,9 @@ static bool add_rule(const struct topo_rule *rule, void *arg)
 
     s->has_kafka_rules |= face == FACE_KAFKA;
     s->has_other_grants |= face != FACE_KAFKA && !rule->deny;
+    s->uses_amqp |= face == FACE_RABBITMQ;
+    if (rule->kind == RULE_VHOST && rule_ends_default(rule)) /* it stands for a removed permission */
+        return true;
     /* A topic permission refuses all routing keys that it does not match. */
     if (rule->deny || (rule->kind == RULE_ROUTING_KEY && !permission_pattern_matches_all(rule->name)))
         s->restricted |= restrictions[face];
@@ -109,12 +139,9 @@ static struct summary summarize(const struct topology *v, struct slice name)
     topo_key_permission(&key, name, SLICE_NONE);
     pmap_each_prefix(&v->permissions, buf_slice(&key), add_permission, &s);
     buf_fini(&key);
-    if (s.has_default_vhost) /* it has the initial permissions; others only add rights */
-        s.restricted &= ~RESTRICTED_IN_AMQP;
-    else if (s.has_other_grants && u != NULL && u->rules.len == 0 &&
-             topo_vhost_find(v, SLICE_LIT("/")) != NULL)
-        s.restricted |= RESTRICTED_IN_AMQP; /* it was limited to other vhosts */
     topo_each_rule_of(v, name, add_rule, &s);
+    if (s.uses_amqp && !s.has_default_vhost)
+        s.restricted |= RESTRICTED_IN_AMQP;
     return s;
 }
 
@@ -220,12 +247,15 @@ static bool check_sender(const struct topo_user *u, void *arg)
     return !s->keys_closed;
 }
 
-/* A dead letter may come from any AMQP user, so it writes keys only if all of them may. */
-static struct user_scope relay_scope(const struct topology *v)
+/* A dead letter may come from any AMQP user, so it writes keys only if all of them may. It may also wait for
+ * longer than its sender exists. */
+struct user_scope user_scope_of_relay(const struct topology *v)
 {
     struct sender_search s = {.view = v};
 
-    topo_each_user(v, check_sender, &s);
+    s.keys_closed = topo_config(v, USER_RELAY_SETTING).len != 0;
+    if (!s.keys_closed)
+        topo_each_user(v, check_sender, &s);
     return (struct user_scope){.keys_closed = s.keys_closed};
 }
 
@@ -250,9 +280,12 @@ struct user_scope user_scope_of(const struct topology *v, struct slice name)
     if (principal_is_scoped(name))
         return scope_of_token(v, name);
     if (u == NULL && slice_eq(name, USER_RELAY))
-        return relay_scope(v);
-    if (slice_eq(name, ACCESS_KAFKA_ANONYMOUS) || (u == NULL && !is_default))
+        return user_scope_of_relay(v);
+    if (slice_eq(name, ACCESS_KAFKA_ANONYMOUS))
         return (struct user_scope){.keys_closed = user_redis_is_protected(v)};
+    if (u == NULL && !is_default)
+        return (struct user_scope){.kafka_closed = topo_user_deletion(v, name) == USER_DELETED,
+                                   .keys_closed = user_redis_is_protected(v)};
     if (!is_default && topo_user_rights(u) == TOPO_ADMINISTERS)
         return scope;
     scope.restricted = summarize(v, name).restricted;

@@ -189,6 +189,7 @@ struct search {
     enum policy_target target;
     struct slice name;
     uint64_t id, steps;
+    bool uncached;
     const struct topo_parameter *best;
 };
 
@@ -196,7 +197,7 @@ static bool matches(const struct policy *p, struct search *s)
 {
     uint64_t entry;
 
-    if (s->target != POLICY_EXCHANGE)
+    if (s->target != POLICY_EXCHANGE || s->uncached)
         return pattern_match_counted(p->pattern, s->name, &s->steps) == PATTERN_MATCHES;
     entry = atomic_load_explicit(&p->matched[s->id % CACHE_SIZE], memory_order_relaxed);
     if (entry >> 1 != s->id) {
@@ -245,13 +246,23 @@ static const json_t *value_in(const struct topo_parameter *p, const char *key)
     return p == NULL ? NULL : json_object_get(p->policy->definition, key);
 }
 
-struct slice topo_policy_alternate(const struct topology *v, const struct topo_exchange *x)
+static struct slice alternate_of(const struct topology *v, const struct topo_exchange *x, bool uncached)
 {
-    struct search s = {.target = POLICY_EXCHANGE, .name = x->name, .id = x->id};
+    struct search s = {.target = POLICY_EXCHANGE, .name = x->name, .id = x->id, .uncached = uncached};
     const char *name =
         json_string_value(value_in(best_of(v, PARAMETER_POLICY, x->vhost, s), "alternate-exchange"));
 
     return name == NULL ? SLICE_NONE : slice_str(name);
+}
+
+struct slice topo_policy_alternate(const struct topology *v, const struct topo_exchange *x)
+{
+    return alternate_of(v, x, false);
+}
+
+struct slice topo_policy_alternate_uncached(const struct topology *v, const struct topo_exchange *x)
+{
+    return alternate_of(v, x, true);
 }
 
 /* A negative limit means unlimited, so it compares highest. */

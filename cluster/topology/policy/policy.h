@@ -37,6 +37,8 @@ struct policy_merger {
 void policies_merge(const struct policies *p, const struct policy_merger *m);
 /* The alternate-exchange set by a policy, or SLICE_NONE. Used on the publish path. */
 struct slice topo_policy_alternate(const struct topology *v, const struct topo_exchange *x);
+/* For the state machine. A node's cache affects which policies are skipped as too expensive. */
+struct slice topo_policy_alternate_uncached(const struct topology *v, const struct topo_exchange *x);
 
 /* For the files of this folder. */
 bool policy_is_component(struct slice component);

@@ -32,7 +32,7 @@ config: {}
 auth:
   # A Secret with the keys cluster-secret and NAME-password for each user. With the ServiceMonitor,
   # it also needs metrics-password, and metrics-username with the value "metrics".
-  # Empty: the chart generates one.
+  # Empty: the chart generates one at the first installation. Required with helm template and Argo CD.
   existingSecret: ""
   # Each has a name, and optionally tags, permissions and redis, as in a definitions file.
   users:
@@ -115,6 +115,12 @@ backup:
   user: admin  # of auth.users, with the tag administrator
   resources:
     requests: {cpu: 100m, memory: 128Mi}
+
+# Fills the empty volumes of a new release from a backup, once. It uses config.s3 and extraEnv.
+restore:
+  url: ""  # s3://BUCKET/PREFIX; empty: no restore
+  name: ""  # as shown by gomsgctl backup list
+  extraArgs: []  # further options of gomsgctl restore
 
 serviceAccount:
   annotations: {}  # such as eks.amazonaws.com/role-arn

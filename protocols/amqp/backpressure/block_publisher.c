@@ -2,8 +2,10 @@
 
 #include "base/memory_budget.h"
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/channel_close.h"
 
 enum { SILENT_RETRIES = 10, DELAY_MS_MAX = 256, CATCH_UP_US = 5000000 };
+enum { UNROUTED_RETRIES = 20, ROUTED_RETRIES = 160 }; /* about 3 s and 30 s */
 
 bool amqp_lacks_disk(struct amqp_worker *aw, bool stream)
 {
@@ -13,7 +15,8 @@ bool amqp_lacks_disk(struct amqp_worker *aw, bool stream)
 
 bool amqp_block_is_possible(struct amqp_worker *aw)
 {
-    return aw->stalled_queues != 0 || amqp_lacks_disk(aw, false) || amqp_lacks_disk(aw, true);
+    return aw->stalled_queues != 0 || amqp_lacks_disk(aw, false) || amqp_lacks_disk(aw, true) ||
+           !partitions_view_is_current(aw->front->o.partitions);
 }
 
 /* ---- notifications ---- */
@@ -31,7 +34,8 @@ struct slice amqp_block_reason(const struct amqp_session *s)
         return SLICE_LIT("cut off from the cluster");
     if (s->block.err == ERR_NOSPACE || concerns(s, AMQP_ALARM_DISK) || concerns(s, AMQP_ALARM_STREAM_DISK))
         return SLICE_LIT("low on disk");
-    if (s->block.backoff.failures >= SILENT_RETRIES || concerns(s, AMQP_ALARM_MEMORY))
+    if ((s->block.err != ERR_NO_LEASE && s->block.backoff.failures >= SILENT_RETRIES) ||
+        concerns(s, AMQP_ALARM_MEMORY))
         return SLICE_LIT("low on memory");
     return SLICE_NONE;
 }
@@ -78,6 +82,16 @@ int amqp_block(struct amqp_session *s, int err)
     amqp_session_park(s);
     amqp_block_notify(s);
     return AMQP_AGAIN;
+}
+
+int amqp_block_for_view(struct amqp_session *s, bool has_route)
+{
+    bool waits = !s->visit && s->block.backoff.failures < (has_route ? ROUTED_RETRIES : UNROUTED_RETRIES);
+
+    if (!waits && !amqp_view_is_current(s))
+        return 0;
+    s->published = true; /* for amqp_block_reason */
+    return amqp_block(s, ERR_NO_LEASE);
 }
 
 /* Incomplete messages and transactions that fill the memory themselves would deadlock. A single message of

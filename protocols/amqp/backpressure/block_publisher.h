@@ -6,6 +6,8 @@
  *   in its batch     a local queue refused it (publish_backpressure.c)
  *   at the gateway   a queue's or stream's leader refused it (remote.c, stream_write.c)
  *
+ * A publish also waits in the socket while the node's view may lack a binding (rule 17, metadata).
+ *
  * On the session's worker. */
 #ifndef GM_AMQP_BACKPRESSURE_BLOCK_PUBLISHER_H
 #define GM_AMQP_BACKPRESSURE_BLOCK_PUBLISHER_H
@@ -37,6 +39,10 @@ bool amqp_lacks_disk(struct amqp_worker *aw, bool stream);
 bool amqp_block_is_possible(struct amqp_worker *aw); /* false: skip the check at the content header */
 /* Parks the session until its next try. Returns AMQP_AGAIN. */
 int amqp_block(struct amqp_session *s, int err);
+/* For a message that an outdated view could route wrongly. The wait is limited, so that the client tries another
+ * node, and short if the view lacks the exchange or queue. Returns AMQP_AGAIN, or 0 after failing the
+ * connection. */
+int amqp_block_for_view(struct amqp_session *s, bool has_route);
 /* The same for a memory shortage within a body or at a commit (size 0). Returns false without parking if the
  * wait would never end. */
 bool amqp_block_with_content(struct amqp_session *s, uint64_t body_size);

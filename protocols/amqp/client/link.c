@@ -207,6 +207,8 @@ static void put_login(struct buf *out, const struct amqp_link_login *login)
         buf_printf(&response, "%c%s%c%s", 0, login->user, 0, login->password);
     if (login->cancel_notify)
         amqp_table_put_bool(&capabilities, "consumer_cancel_notify", true);
+    if (login->keep_head)
+        amqp_table_put_bool(&capabilities, "gomsg.keep_head", true);
     amqp_table_put_bool(&capabilities, "authentication_failure_close", true);
     amqp_table_put_bool(&capabilities, "connection.blocked", true);
     amqp_table_put_table(&properties, "capabilities", buf_slice(&capabilities));

@@ -21,6 +21,7 @@ struct amqp_link_login {
     uint16_t heartbeat_s;        /* the caller sends and checks them; 0: none */
     bool external;               /* authenticate with the TLS certificate */
     bool cancel_notify;          /* the caller handles basic.cancel */
+    bool keep_head;              /* GoMsg nacks a publish to a full queue, and drops no older message */
 };
 
 struct amqp_link { /* zero-initialised: closed */

@@ -6,11 +6,12 @@
 #include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/exchanges/plugins.h"
 
-void amqp_message_batch_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop)
+void amqp_message_batch_begin(struct buf *out, uint64_t target, uint64_t source,
+                              enum queue_when_full when_full)
 {
     buf_put_be64(out, target);
     buf_put_be64(out, source);
-    buf_put_u8(out, may_drop);
+    buf_put_u8(out, (uint8_t)when_full);
 }
 
 int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool exclusive,
@@ -48,9 +49,9 @@ int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct
     struct queue *q;
     int err, left;
 
-    receipt.may_drop = reader_u8(&r) != 0;
+    receipt.when_full = (enum queue_when_full)reader_u8(&r);
     receipt.letters = slice_of(r.p, reader_left(&r));
-    if (r.bad)
+    if (r.bad || receipt.when_full > QUEUE_FULL_ACCEPTS)
         return ERR_MALFORMED;
     if (target == NULL || target->stream)
         return ERR_NOT_FOUND;

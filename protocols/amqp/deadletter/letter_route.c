@@ -1,10 +1,13 @@
 /* Routes a dead-lettered message like a publish to the dead-letter exchange, using the current arguments and
  * policies. Permissions are not checked, because the queue's declaration required them. */
 #include "base/diag.h"
+#include "base/hash.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/route.h"
+
+enum strategy { DEFAULT_STRATEGY, AT_LEAST_ONCE, AT_MOST_ONCE };
 
 struct router {
     struct queue_routing routing; /* must be first */
@@ -12,7 +15,9 @@ struct router {
     struct slice vhost, queue;
     struct slice exchange, key; /* data NULL: none */
     bool delayed;               /* the hidden queue of a delayed exchange */
-    bool needs_route;           /* at-least-once */
+    bool implicit_limit, refuses_into_letters;
+    enum strategy strategy;
+    uint64_t source;
     uint32_t node;
     int64_t now_ms;
     uint64_t last_step; /* amqp_route_steps limit for this lock hold */
@@ -28,9 +33,23 @@ static struct slice text_arg(struct slice args, const char *name)
     return v.bytes;
 }
 
-static bool is_at_least_once(struct slice args)
+/* amqp.dead_letter_overflow does not apply to delayed messages, whose publishers were promised delivery. */
+static enum strategy strategy_of(const struct amqp_front *f, const struct topology *v,
+                                 const struct topo_queue *q)
 {
-    return slice_eq(text_arg(args, "x-dead-letter-strategy"), SLICE_LIT("at-least-once"));
+    enum strategy strategy = DEFAULT_STRATEGY;
+    struct buf space = {0};
+    struct slice name;
+
+    if (topo_queue_is_delays(q))
+        return DEFAULT_STRATEGY;
+    name = text_arg(amqp_queue_effective(v, q, &space).args, "x-dead-letter-strategy");
+    if (name.data != NULL)
+        strategy = slice_eq(name, SLICE_LIT("at-least-once")) ? AT_LEAST_ONCE : AT_MOST_ONCE;
+    else if (__atomic_load_n(&f->limits.dead_letter_overflow, __ATOMIC_RELAXED) == AMQP_OVERFLOW_DROP)
+        strategy = AT_MOST_ONCE;
+    buf_fini(&space);
+    return strategy;
 }
 
 static bool is_rerouting(const struct router *s)
@@ -70,10 +89,10 @@ static void add_intents(struct router *s, const struct amqp_route *route, struct
     }
 }
 
-/* As in RabbitMQ, a message whose target was deleted waits until it routes to a queue that lacks it. */
+/* As in RabbitMQ, at-least-once keeps a deleted target's message until it routes to a queue that lacks it. */
 static bool lacks_replacement(const struct router *s, const struct amqp_route *route)
 {
-    if (!is_rerouting(s))
+    if (!is_rerouting(s) || s->strategy != AT_LEAST_ONCE)
         return false;
     for (uint32_t i = 0; i < route->count; i++)
         if (!queue_routing_had_target(&s->routing, route->targets[i].queue_id))
@@ -114,17 +133,67 @@ static void rewrite(struct router *s, const struct queue_message_view *m, enum q
     }
 }
 
+static bool is_last_death(struct slice headers, const char *reason)
+{
+    return slice_eq(text_arg(headers, "x-last-death-reason"), slice_str(reason));
+}
+
+/* For DEFAULT_STRATEGY. A TTL or a length limit asks for the deletion of a message, and bounds the queue's
+ * size. A dead letter that reject-publish-dlx turns away has no publisher that could send it again. */
+static bool must_keep(const struct router *s, struct slice headers, bool had_died)
+{
+    if (s->delayed || queue_target_is_unrouted(s->routing.deleted_target))
+        return true;
+    return is_last_death(headers, "rejected") || is_last_death(headers, "delivery_limit") ||
+           (s->refuses_into_letters && had_died && is_last_death(headers, "maxlen"));
+}
+
+/* Returns false if the message stays where it is. */
+static bool wait_for_route(struct router *s, const struct queue_message *letter)
+{
+    uint64_t hash = siphash13(letter->routing_key.data, letter->routing_key.len, 0, 0);
+    uint64_t target = QUEUE_UNROUTED_TARGET + hash % QUEUE_UNROUTED_TARGETS;
+
+    if (s->delayed)
+        DIAG_EVERY(DIAG_WARN, "amqp: delayed messages wait for a route", "vhost=\"%.*s\" exchange=\"%.*s\"",
+                   SLICE_FMT(s->vhost), SLICE_FMT(s->exchange));
+    else
+        DIAG_EVERY(DIAG_WARN, "amqp: dead letters wait for a route",
+                   "vhost=\"%.*s\" queue=\"%.*s\" exchange=\"%.*s\"", SLICE_FMT(s->vhost),
+                   SLICE_FMT(s->queue), SLICE_FMT(s->exchange));
+    if (s->strategy == AT_LEAST_ONCE || queue_target_is_unrouted(s->routing.deleted_target))
+        return false;
+    queue_routing_add(&s->routing, &target, 1, 0, letter);
+    return true;
+}
+
+/* The unchanged message goes to the back of its own queue. */
+static void return_to_source(struct router *s, const struct queue_message_view *m)
+{
+    struct queue_message same = queue_message_of(m);
+    struct amqp_properties p;
+
+    same.expiration_ms = amqp_properties_read(m->properties, &p) == 0 ? amqp_expiration_of(&p) : -1;
+    queue_routing_add(&s->routing, &s->source, 1, 0, &same);
+}
+
 static bool route_one(struct queue_routing *r, const struct queue_message_view *m, enum queue_death reason)
 {
     struct router *s = CONTAINER_OF(r, struct router, routing);
     struct queue_message letter = queue_message_of(m);
+    bool had_died = letter.died, stays = reason == QUEUE_DELIVERY_LIMIT && s->implicit_limit;
     struct amqp_route *route = NULL;
     struct amqp_properties p;
     size_t before = r->intents.len;
-    bool routed;
+    bool routed, waits;
 
-    if (s->exchange.data == NULL || amqp_properties_read(m->properties, &p) != 0)
-        return true; /* its policy was removed */
+    if (amqp_properties_read(m->properties, &p) != 0)
+        return true;
+    if (s->exchange.data == NULL) { /* its policy was removed */
+        if (stays)
+            return_to_source(s, m);
+        return !is_rerouting(s) || s->strategy == AT_MOST_ONCE;
+    }
     rewrite(s, m, reason, &p, &letter);
     routed = amqp_route_message(s->view,
                                 &(struct amqp_routed){.vhost = s->vhost,
@@ -136,16 +205,17 @@ static bool route_one(struct queue_routing *r, const struct queue_message_view *
                                 &route) == 0 &&
              !route->unroutable && !lacks_replacement(s, route);
     r->enough = amqp_route_steps > s->last_step;
-    if (!routed && s->needs_route)
-        DIAG_EVERY(DIAG_WARN, "amqp: dead letters wait for a route",
-                   "vhost=\"%.*s\" queue=\"%.*s\" exchange=\"%.*s\"", SLICE_FMT(s->vhost),
-                   SLICE_FMT(s->queue), SLICE_FMT(s->exchange));
-    else if (route != NULL)
+    waits = !routed && (s->strategy == AT_LEAST_ONCE ||
+                        (s->strategy == DEFAULT_STRATEGY && !stays && must_keep(s, p.headers, had_died)));
+    if (!waits && route != NULL && (routed || !stays))
         add_intents(s, route, p.headers, &letter);
     amqp_route_free(route);
-    if (!routed && s->needs_route)
-        return false;
-    metrics_add(r->intents.len != before ? METRIC_LETTERS_ROUTED : METRIC_LETTERS_DROPPED, 1);
+    if (waits)
+        return wait_for_route(s, &letter);
+    if (stays && r->intents.len == before)
+        return_to_source(s, m);
+    else
+        metrics_add(r->intents.len != before ? METRIC_LETTERS_ROUTED : METRIC_LETTERS_DROPPED, 1);
     return true;
 }
 
@@ -174,8 +244,11 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
         s.queue = declared->name;
         s.exchange = text_arg(args, "x-dead-letter-exchange");
         s.key = text_arg(args, "x-dead-letter-routing-key");
-        s.needs_route = is_at_least_once(args);
     }
+    s.source = declared->id;
+    s.strategy = strategy_of(f, s.view, declared);
+    s.implicit_limit = queue_has_implicit_limit(q);
+    s.refuses_into_letters = queue_refuses_into_letters(q);
     s.routing.route = route_one;
     s.routing.lists_former = is_rerouting(&s);
     s.routing.version = s.view->index;
@@ -188,43 +261,24 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
     return err;
 }
 
-/* The default without x-dead-letter-strategy. Delayed messages differ: their publishers were promised
- * delivery. */
-static bool drops_by_default(const struct amqp_front *f, const struct topo_queue *q)
-{
-    uint8_t overflow = __atomic_load_n(&f->limits.dead_letter_overflow, __ATOMIC_RELAXED);
-
-    if (!q->durable || topo_queue_is_delays(q))
-        return !q->durable;
-    return overflow == AMQP_OVERFLOW_DROP;
-}
-
-bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source)
+enum queue_when_full amqp_letters_when_full(const struct amqp_front *f, const struct queue *source)
 {
     const struct topology *v = topology_view(f->o.topology);
-    const struct topo_queue *q = topo_queue_by_id(v, source);
-    struct buf space = {0};
-    struct slice strategy;
-    bool may;
+    const struct topo_queue *deleted = queue_relay_declaration(source);
+    const struct topo_queue *q = deleted != NULL ? deleted : topo_queue_by_id(v, queue_id(source));
 
-    if (q == NULL)
-        return true;
-    strategy = text_arg(amqp_queue_effective(v, q, &space).args, "x-dead-letter-strategy");
-    may = strategy.data == NULL ? drops_by_default(f, q) : slice_eq(strategy, SLICE_LIT("at-most-once"));
-    buf_fini(&space);
-    return may;
+    if (q != NULL && strategy_of(f, v, q) == AT_MOST_ONCE)
+        return QUEUE_FULL_DROPS;
+    return deleted != NULL ? QUEUE_FULL_ACCEPTS : QUEUE_FULL_REJECTS;
 }
 
-bool amqp_letters_need_rerouting(const struct topology *v, uint64_t source, uint64_t target)
+bool amqp_letters_need_rerouting(const struct amqp_front *f, uint64_t source, uint64_t target)
 {
+    const struct topology *v = topology_view(f->o.topology);
     const struct topo_queue *q;
-    struct buf space = {0};
-    bool needed;
 
-    if (target >= v->next_id || topo_queue_by_id(v, target) != NULL ||
-        (q = topo_queue_by_id(v, source)) == NULL)
-        return false;
-    needed = is_at_least_once(amqp_queue_effective(v, q, &space).args);
-    buf_fini(&space);
-    return needed;
+    if (queue_target_is_unrouted(target))
+        return topo_queue_by_id(v, source) != NULL;
+    return target < v->next_id && topo_queue_by_id(v, target) == NULL &&
+           (q = topo_queue_by_id(v, source)) != NULL && strategy_of(f, v, q) != AT_MOST_ONCE;
 }

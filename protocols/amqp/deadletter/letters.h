@@ -16,16 +16,17 @@
  * not started. */
 int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q,
                        struct queue_routing *r);
-/* Whether this queue's dead letters may be dropped when a target is full. */
-bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source);
-/* Whether the target was deleted, and the source must route the messages that waited for it again. */
-bool amqp_letters_need_rerouting(const struct topology *v, uint64_t source, uint64_t target);
+/* What a full target is to do with this queue's dead letters. Those of a deleted queue cannot wait. */
+enum queue_when_full amqp_letters_when_full(const struct amqp_front *f, const struct queue *source);
+/* Whether the source must route this backlog again, because it is unrouted or its target was deleted. */
+bool amqp_letters_need_rerouting(const struct amqp_front *f, uint64_t source, uint64_t target);
 
 /* ---- append_to_target.c ---- */
 
-/* A request is u64 target | u64 source | u8 may drop | letters; its answer, u64 queue_receipt.end. */
+/* A request is u64 target | u64 source | u8 when full | letters; its answer, u64 queue_receipt.end. */
 #define AMQP_MESSAGE_BATCH_HEAD 17
-void amqp_message_batch_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop);
+void amqp_message_batch_begin(struct buf *out, uint64_t target, uint64_t source,
+                              enum queue_when_full when_full);
 /* Locks the partition without waiting. ERR_BUSY and ERR_AGAIN are transient. */
 int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool exclusive,
                        struct partition_guard *g);

@@ -227,6 +227,7 @@ void amqp_plugins_queue_spec(const struct topo_queue *q, struct queue_spec *spec
         spec->durable = q->durable;
         spec->max_length = length > 0 ? length : HISTORY_LENGTH;
         spec->max_length_bytes = HISTORY_BYTES;
+        spec->is_history = true;
     } else if (amqp_table_find(q->args, "x-message-deduplication", &v) &&
                ((v.type == 't' && v.i != 0) || is_word(&v, "true"))) {
         spec->key_of = key_of;

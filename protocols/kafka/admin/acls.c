@@ -66,7 +66,7 @@ static bool pattern_matches(const struct acl *filter, const struct topo_rule *r)
 
 static bool matches(const struct acl *filter, const struct topo_rule *r)
 {
-    return rule_kinds[r->kind].face == FACE_KAFKA &&
+    return rule_kinds[r->kind].face == FACE_KAFKA && !rule_ends_default(r) &&
            (filter->type == ANY || filter->type == (int8_t)r->kind) && pattern_matches(filter, r) &&
            (filter->principal.data == NULL || slice_eq(user_of(filter->principal), r->user)) &&
            (filter->host.data == NULL || slice_eq(filter->host, r->host)) &&

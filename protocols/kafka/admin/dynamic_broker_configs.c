@@ -12,6 +12,7 @@
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/topic_segment_size.h"
+#include "protocols/kafka/retention_policy.h"
 
 #define NOT_DYNAMIC "Cannot update these configs dynamically: [%.*s]: "
 
@@ -131,6 +132,11 @@ void kafka_topic_values(const struct kafka_session *s, const struct topo_topic *
     enum kafka_config_source source = static_value(s, row, ret->text);
     struct slice inherited = kafka_topic_inherited(cfg, t, row);
 
+    if (strcmp(row->name, "retention.ms") == 0 &&
+        kafka_topic_skips_default_retention(cfg, kafka_view(s), t)) {
+        snprintf(ret->text, sizeof(ret->text), "-1");
+        inherited = SLICE_NONE;
+    }
     ret->count = 0;
     add(ret, row->name, topo_pairs_get(t->configs, slice_str(row->name)), KAFKA_SOURCE_TOPIC);
     if (inherited.data != NULL) {

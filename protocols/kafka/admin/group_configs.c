@@ -9,6 +9,7 @@
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/config_table.h"
 #include "stream/group_streams.h"
+#include "stream/share_state.h"
 
 enum { SOURCE_GROUP = 8 };
 enum { VALUE_MAX = 100 };
@@ -90,7 +91,7 @@ static const struct {
     [ISOLATION] = {"share.isolation.level", 0, 0, "read_uncommitted", parse_isolation,
                    "read_committed or read_uncommitted"},
     [LOCK] = {"share.record.lock.duration.ms", 1000, 3600000, "30000", NULL, NULL},
-    [DELIVERIES] = {"share.delivery.count.limit", 2, 100, "5", NULL, NULL},
+    [DELIVERIES] = {"share.delivery.count.limit", 2, 100, NULL, NULL, NULL},
     [LOCKS] = {"share.partition.max.record.locks", 100, 4000, "2000", NULL, NULL},
     [STREAMS_HEARTBEAT] = {"streams.heartbeat.interval.ms", 10, 600000, NULL, NULL, NULL},
     [STREAMS_SESSION] = {"streams.session.timeout.ms", 300, 1800000, NULL, NULL, NULL},
@@ -138,6 +139,8 @@ static int64_t value_of(const struct kafka_session *s, struct slice pairs, unsig
     if (parse(row, text_of(pairs, row), &value) ||
         (rows[row].otherwise != NULL && parse(row, slice_str(rows[row].otherwise), &value)))
         return value;
+    if (row == DELIVERIES)
+        return SHARE_NO_DELIVERY_LIMIT;
     if (row == INITIAL_DELAY)
         return s->front->options.group_initial_rebalance_delay_ms;
     if (row == SESSION || row == SHARE_SESSION || row == STREAMS_SESSION)

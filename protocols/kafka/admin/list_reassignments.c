@@ -49,7 +49,8 @@ struct listing {
     unsigned factor; /* of the cluster */
 };
 
-/* A request that still waits for its own partition overrides the reassignment of the shared one. */
+/* A request that still waits for its own partition overrides the reassignment of the shared one. That one can
+ * still change the replicas, so the move is not over before it is replaced. */
 static struct move move_of(const struct listing *l, const struct topology *v, const struct topo_topic *t,
                            uint32_t index)
 {
@@ -59,13 +60,13 @@ static struct move move_of(const struct listing *l, const struct topology *v, co
 
     if (home == NULL || index >= t->partitions)
         return m;
-    if (l->has_requests)
-        requested.replicas = topo_move_request(v, t->id, index);
-    if (requested.replicas.count != 0)
-        return topo_reassignment_is_met(&requested, home) ? m : move_to(home, &requested.replicas);
     if (!l->has_requests || topo_transit_source(v, home->index) != TRANSIT_EVACUATING ||
         !topo_topic_is_movable(v, t))
         (void)find_move(v, home->index, l->factor, &m);
+    if (l->has_requests)
+        requested.replicas = topo_move_request(v, t->id, index);
+    if (requested.replicas.count != 0 && (m.all.count != 0 || !topo_reassignment_is_met(&requested, home)))
+        return move_to(home, &requested.replicas);
     return m;
 }
 

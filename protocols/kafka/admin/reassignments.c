@@ -220,7 +220,7 @@ static void cancel(const struct alteration *x, const struct topo_partition *home
 {
     struct topo_reassignment running,
         requested = {.replicas = topo_move_request(x->view, e->topic_id, e->index)};
-    /* As in ListPartitionReassignments, a request overrides the reassignment that it is about to replace. */
+    /* A request overrides the reassignment that it is about to replace. */
     bool is_met = requested.replicas.count != 0 && topo_reassignment_is_met(&requested, home);
 
     if (!is_met && topo_transit_source(x->view, home->index) != TRANSIT_EVACUATING &&

@@ -1,11 +1,15 @@
 /* Expires group state on a background thread: offsets of deleted topics, expired offsets (KIP-211, KIP-496),
  * empty groups without offsets, and share group state of deleted topics. */
+#include "protocols/kafka/offset_expiry.h"
+
 #include "partition/purpose.h"
 #include "protocols/kafka/session.h"
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/mem.h"
 #include "protocols/kafka/coordinator/offsets_topic.h"
+#include "protocols/kafka/retention_policy.h"
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/share_state.h"
 #include "stream/txn_offsets.h"
@@ -16,6 +20,8 @@ struct sweep {
     struct kv_ctx *kv;
     int64_t expired_ms; /* timestamps up to this have expired */
     bool periodic;
+    bool keeps_while_records_exist;
+    struct map *starts; /* borrowed: struct kafka_log_start; NULL: none is known or wanted */
     /* for the current group */
     const struct topology *view;
     const struct group *g;
@@ -23,8 +29,8 @@ struct sweep {
     size_t kept;
 };
 
-static bool has_expired(const struct sweep *x, struct slice topic, uint32_t index,
-                        const struct group_offset *o)
+static bool is_old_and_unused(const struct sweep *x, struct slice topic, uint32_t index,
+                              const struct group_offset *o)
 {
     const struct group *g = x->g;
 
@@ -36,6 +42,27 @@ static bool has_expired(const struct sweep *x, struct slice topic, uint32_t inde
         return g->protocol_type == NULL || g->empty_since_ms <= x->expired_ms;
     return g->state == GROUP_STABLE && g->protocol_type != NULL &&
            strcmp(g->protocol_type, "consumer") == 0 && !kafka_group_subscribes(g, topic);
+}
+
+/* A consumer resets its position in the same way with such an offset as without one. An offset at the log's end
+ * stays even if the log is empty, because the group would otherwise skip the next records. */
+static bool record_is_deleted(struct sweep *x, struct slice topic, uint32_t index,
+                              const struct group_offset *o)
+{
+    struct kafka_log_start *start;
+
+    if (x->starts == NULL)
+        return false;
+    start = map_insert(x->starts, o->topic_id << 20 | index, sizeof(*start));
+    if (start->topic == NULL)
+        *start = (struct kafka_log_start){start->slot, o->topic_id, index, mem_strdup_slice(topic), -1};
+    return o->offset < start->offset;
+}
+
+static bool has_expired(struct sweep *x, struct slice topic, uint32_t index, const struct group_offset *o)
+{
+    return is_old_and_unused(x, topic, index, o) &&
+           (!x->keeps_while_records_exist || record_is_deleted(x, topic, index, o));
 }
 
 static bool topic_is_gone(uint64_t topic_id, struct slice topic, void *sweep)
@@ -91,8 +118,10 @@ static void sweep_group(struct group *g, void *arg)
     }
 }
 
-void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic)
+static void sweep_all(struct kafka_front *f, int64_t now_ms, bool periodic, struct map *starts)
 {
+    bool is_explicit = kafka_offsets_retention_is_explicit(f->options.config);
+
     for (uint32_t i = 0; i < partitions_count(f->options.partitions); i++) {
         struct partition *p = partitions_get(f->options.partitions, i);
         struct partition_guard g;
@@ -100,6 +129,8 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic)
                           .part = &f->parts[i],
                           .kv = &g.kv,
                           .periodic = periodic,
+                          .keeps_while_records_exist = !is_explicit,
+                          .starts = starts,
                           .expired_ms = now_ms - CONFIG_GET(f->options.config, kafka_offsets_retention_ms)};
 
         if (partition_state(p) != PARTITION_OPEN)
@@ -121,4 +152,26 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic)
         (void)kafka_group_leave(f, &g, i, NULL);
         buf_fini(&x.to_delete);
     }
+}
+
+void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic)
+{
+    sweep_all(f, now_ms, periodic, NULL);
+}
+
+void kafka_expire_trimmed_offsets(struct kafka_front *f, int64_t now_ms, kafka_log_starts_fn *query,
+                                  void *arg)
+{
+    struct map starts = {0};
+
+    if (kafka_offsets_retention_is_explicit(f->options.config))
+        return;
+    sweep_all(f, now_ms, false, &starts); /* collects the topic partitions */
+    if (starts.count != 0) {
+        query(&starts, arg);
+        sweep_all(f, now_ms, false, &starts);
+    }
+    for (struct kafka_log_start *start = NULL; (start = map_next(&starts, start)) != NULL;)
+        mem_free(start->topic);
+    map_fini(&starts);
 }

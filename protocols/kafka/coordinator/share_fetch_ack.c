@@ -231,10 +231,15 @@ static enum progress read_later(struct share_session *ss)
     return PAUSED;
 }
 
+static int64_t readable_end(const struct share_session *ss, struct stream *st)
+{
+    return ss->settings.read_committed ? stream_last_stable(st) : stream_high_watermark(st);
+}
+
 static enum progress read_batches(struct share_session *ss, struct share_part *p, int64_t from)
 {
     struct stream *st = p->w.stream;
-    int64_t limit = ss->settings.read_committed ? stream_last_stable(st) : stream_high_watermark(st);
+    int64_t limit = readable_end(ss, st);
     struct share_read *r = &ss->read;
     int err;
 
@@ -284,7 +289,7 @@ static enum progress poll_part(struct share_session *ss, struct share_part *p)
     struct locked_state v;
     bool creates;
     uint64_t era;
-    int64_t from;
+    int64_t from, end = readable_end(ss, p->w.stream);
     int err;
 
     if (!kafka_allows(ss->owner, RULE_GROUP, MAY_READ, buf_slice(&ss->group))) {
@@ -311,7 +316,8 @@ static enum progress poll_part(struct share_session *ss, struct share_part *p)
         share_follow_stream(&v.state, p->w.stream);
     }
     v.found = v.found || creates;
-    from = share_next(&v.state, &ss->actor);
+    p->w.reads_failing = p->failing_is_next;
+    from = share_next_in_turn(&v.state, &ss->actor, end, &p->w.reads_failing);
     p->w.expiry_ms = share_next_deadline(&v.state);
     p->w.code = code_of(unlock_state(&v, true, creates));
     if (p->w.code != 0)
@@ -411,6 +417,7 @@ static enum progress acquire(struct share_session *ss, struct share_part *p)
     if (p->w.taken.len == 0)
         return SAME_PART;
     ss->got = true;
+    p->failing_is_next = !p->w.reads_failing;
     p->held_until_ms = ss->actor.now_ms + (uint64_t)ss->actor.lock_ms;
     return NEXT_PART;
 }

@@ -21,6 +21,7 @@ struct share_part {
     uint8_t uuid[16];
     int32_t index;
     bool wanted;            /* else it is kept for its acknowledgements or its locks */
+    bool failing_is_next;   /* see share_next_in_turn */
     uint64_t held_until_ms; /* all the member's locks here expire by this time */
     struct share_work {     /* for one request */
         struct share_session *session;
@@ -30,7 +31,7 @@ struct share_part {
         struct stream_waiter waiter;
         atomic_bool ready;
         uint64_t expiry_ms; /* next lock expiry */
-        bool named, has_acks, enrolled;
+        bool named, has_acks, enrolled, reads_failing;
         int64_t begin; /* start offset for new state; -1: none needed yet */
         uint64_t era;  /* partition epoch and erase count before registration */
         uint32_t first_ack, ack_count;

@@ -160,6 +160,7 @@ static void take_login(struct session *s)
     mem_free(s->user);
     s->user = name.len == 0 || slice_eq(name, SLICE_LIT("default")) ? NULL : mem_strdup_slice(name);
     s->authenticated = name.len != 0;
+    s->disabled_itself = false;
     if (!apply_user(s)) { /* just deleted; the pending reload closes the connection */
         s->acl = NULL;
         s->authenticated = false;
@@ -207,12 +208,22 @@ static bool may_subscribe(enum pubsub_kind kind, struct slice name, void *arg)
     return sentinel_is_public(s) || acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
 }
 
-static bool has_command(const struct session *s, const char *name)
+bool acl_has_command(const struct session *s, const char *name)
 {
-    bool allowed = false;
+    bool allowed = s->acl == NULL;
 
-    (void)acl_rules_explain_command(s->acl, slice_str(name), &allowed);
+    if (!allowed)
+        (void)acl_rules_explain_command(s->acl, slice_str(name), &allowed);
     return allowed;
+}
+
+/* For a command without arguments, which may need access to all keys. */
+static bool may_repeat(const struct session *s, const char *name)
+{
+    struct slice word = slice_str(name);
+    uint32_t at;
+
+    return acl_rules_check(s->acl, s->host, command_find(word), &word, 1, &at) == ACL_ALLOWED;
 }
 
 /* Whether the session's rules allow all earlier commands that still send data to it. */
@@ -220,25 +231,41 @@ static bool may_keep_receiving(struct session *s)
 {
     if (s->acl == NULL)
         return true;
-    return (!monitor_active(s) || has_command(s, "monitor")) &&
-           (s->track == NULL || has_command(s, "client|tracking")) &&
-           (s->channels == 0 || has_command(s, "subscribe")) &&
-           (s->patterns == 0 || has_command(s, "psubscribe")) &&
-           (s->shard_channels == 0 || has_command(s, "ssubscribe")) && pubsub_all(s, may_subscribe, s);
+    return (!monitor_active(s) || may_repeat(s, "monitor")) &&
+           ((s->sync == NULL && s->follower == NULL) || may_repeat(s, "sync") || may_repeat(s, "psync")) &&
+           (s->track == NULL || acl_has_command(s, "client|tracking")) &&
+           (sentinel_is_public(s) || ((s->channels == 0 || acl_has_command(s, "subscribe")) &&
+                                      (s->patterns == 0 || acl_has_command(s, "psubscribe")) &&
+                                      (s->shard_channels == 0 || acl_has_command(s, "ssubscribe")))) &&
+           pubsub_all(s, may_subscribe, s);
+}
+
+bool acl_shows_message(const struct session *s, struct slice channel, struct slice payload)
+{
+    bool key_is_payload = slice_begins_with(channel, SLICE_LIT("__keyevent@"));
+    struct slice rest = channel, number;
+    int64_t db;
+
+    if (!key_is_payload && !slice_begins_with(channel, SLICE_LIT("__keyspace@")))
+        return true;
+    (void)slice_cut(&rest, '@');
+    number = slice_cut(&rest, '_');
+    if (!slice_to_i64(number, &db) || db < 0 || db > UINT32_MAX || !slice_begins_with(rest, SLICE_LIT("_:")))
+        return true;
+    return acl_shows_key(s, (uint32_t)db, key_is_payload ? payload : slice_of(rest.data + 2, rest.len - 2));
 }
 
 bool acl_login(struct exec *x, struct slice user, struct slice password)
 {
     struct session *s = x->s;
-    bool was_scoped = s->login.scoped.len != 0;
     enum login_verdict verdict =
         is_too_early(s, user) ? LOGIN_REFUSED : login_password(&s->login, user, password, !x->in_exec);
     char *name;
 
     if (verdict == LOGIN_OK) {
         take_login(s);
-        /* The new login replaces the token's expiry, so it must not extend what only the token allowed. */
-        if ((was_scoped || s->login.scoped.len != 0) && !may_keep_receiving(s))
+        /* Changes of the former user no longer reach this session, so nothing may rest on its rights. */
+        if (!may_keep_receiving(s))
             conn_abort(s->c, ERR_CLOSED);
         return true;
     }
@@ -253,6 +280,8 @@ bool acl_login(struct exec *x, struct slice user, struct slice password)
     name = mem_strdup_slice(user);
     acl_log_add(s, ACL_NO_LOGIN, s->in_multi || x->in_exec ? ACL_IN_MULTI : ACL_TOPLEVEL, name, x->argv[0]);
     mem_free(name);
+    if (!exec_view_is_current(x)) /* the user or its password may be new */
+        return false;
     if (s->login.advice != NULL)
         reply_errorf(&x->r, "WRONGPASS invalid username-password pair or user is disabled: %s",
                      s->login.advice);
@@ -302,11 +331,19 @@ bool acl_administers(const struct session *s)
     return session_is_trusted(s) || (u != NULL && topo_user_rights(u) == TOPO_ADMINISTERS);
 }
 
+/* Whether the client waits for the result of an administrative command, which may have changed its rights. */
+static bool awaits_own_change(const struct session *s)
+{
+    const struct command *c = s->last_command;
+
+    return s->waiting && s->sync == NULL && s->follower == NULL && c != NULL &&
+           ((c->flags & CMD_ADMIN) || c->id == COMMAND_EXEC);
+}
+
 /* A user that deletes or disables itself still gets the reply. */
 static void disconnect(struct session *s)
 {
-    if (s->waiting && s->last_command != NULL &&
-        (s->last_command->id == COMMAND_ACL_DELUSER || s->last_command->id == COMMAND_ACL_SETUSER))
+    if (awaits_own_change(s))
         s->kill_me = true;
     else
         conn_abort(s->c, ERR_CLOSED);
@@ -344,7 +381,7 @@ static void audit_denial(const struct exec *x, enum acl_denied why, uint32_t at)
     struct access_request q = {
         .kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
 
-    if (why == ACL_NO_KEY || why == ACL_NO_CHANNEL) {
+    if (at != 0 && (why == ACL_NO_KEY || why == ACL_NO_CHANNEL)) {
         q.kind = why == ACL_NO_KEY ? RULE_KEY : RULE_CHANNEL;
         q.operations = acl_operations(x->cmd, x->argv, x->argc, at, why == ACL_NO_KEY);
         q.name = x->argv[at];
@@ -388,7 +425,9 @@ bool acl_refuse(struct exec *x)
         return true;
     }
     if (!x->s->authenticated && !(c->flags & CMD_NO_AUTH)) {
-        if (is_open(x->w))
+        if (is_open(x->w) && login_lost_loopback_trust(&x->s->login))
+            reply_error(&x->r, "NOAUTH Authentication required: " LOGIN_LOOPBACK_ADVICE ".");
+        else if (is_open(x->w))
             reply_error(
                 &x->r,
                 "NOAUTH Authentication required. The user default has no password, so it is for clients on "
@@ -479,6 +518,25 @@ static void reload_unref(struct reload *n, bool applied)
     mem_free(n);
 }
 
+/* Whether the client receives data without sending another command. */
+static bool receives_unasked(const struct session *s)
+{
+    return session_is_subscribed(s) || monitor_active(s) || s->follower != NULL || s->track != NULL ||
+           (s->waiting && !awaits_own_change(s));
+}
+
+/* As in Redis, a client that disables its own user keeps its connection, while it can enable the user again. */
+static bool is_disabled(struct session *s)
+{
+    if (!s->authenticated || s->login.scoped.len != 0 || (s->ctl && s->user == NULL))
+        return false;
+    if (acl_find(s->w, slice_str(acl_name(s)))->on) {
+        s->disabled_itself &= s->waiting; /* its command may not have been applied yet */
+        return false;
+    }
+    return !s->disabled_itself || !acl_has_command(s, "acl|setuser");
+}
+
 static void recheck_conn(struct conn *c, void *arg)
 {
     const struct reload_mail *m = arg;
@@ -487,11 +545,18 @@ static void recheck_conn(struct conn *c, void *arg)
 
     if (s == NULL)
         return;
+    /* The client that sets the first password keeps its connection, on which it can log in. */
+    if (s->login.state == LOGIN_SKIPPED && !login_skip(&s->login) && !receives_unasked(s)) {
+        login_reset(&s->login);
+        take_login(s);
+    }
     /* A client that connected before the users were known must reconnect if a login is required. */
-    gone = !apply_user(s) || (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated));
+    gone = !apply_user(s) || is_disabled(s) ||
+           (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated)) ||
+           (s->login.state == LOGIN_SKIPPED && !login_skip(&s->login));
     if (!gone)
         blocked_ask_rules(s);
-    if (!gone && (s->acl == NULL || pubsub_all(s, may_subscribe, s)))
+    if (!gone && may_keep_receiving(s))
         return;
     if (gone) {
         s->acl = NULL;

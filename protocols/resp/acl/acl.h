@@ -54,6 +54,17 @@ const char *acl_script_error(struct exec *x);
 /* Whether the command may read keys that no argument names. */
 bool acl_reads_all(const struct exec *x);
 
+/* Whether a listing or a notification may tell the session about this key. `db` is numbered as in SELECT. */
+static inline bool acl_shows_key(const struct session *s, uint32_t db, struct slice key)
+{
+    /* A reload frees the rules of closed connections. */
+    return s->acl == NULL || (!conn_closing(s->c) && acl_rules_show_key(s->acl, s->host, db, key));
+}
+/* The same for the key that a keyspace notification names. True for other messages. */
+bool acl_shows_message(const struct session *s, struct slice channel, struct slice payload);
+/* Whether the session's ACL includes the command, such as "config|set". */
+bool acl_has_command(const struct session *s, const char *name);
+
 /* Formats "User ada has no permissions to run the 'get' command" or similar. Includes `what` if given. */
 void acl_explain(char *text, size_t size, const char *user, const struct command *c, enum acl_denied why,
                  const struct slice *what);

@@ -1,6 +1,7 @@
 /* Converts between a Redis user's ACL and the rules shared by all protocols
  * (cluster/topology/acl/access.h). */
 #include "cluster/topology/acl/principal.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "protocols/resp/acl/acl_rules.h"
 
 #define NO_SUCH_RULE "there is no such rule, or it is in a selector, which ACL SETUSER changes"
@@ -60,6 +61,13 @@ void acl_rules_each(const struct acl_rules *r, struct slice user, acl_rule_fn *f
     }
 }
 
+static void read_initial_rights(struct acl_rules *r, const struct topo_user *u)
+{
+    acl_rules_read(r, slice_str(user_initial_rights(u->tags)));
+    r->on = true;
+    r->origin = ACL_INITIAL;
+}
+
 bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice name)
 {
     struct topo_user space;
@@ -70,8 +78,10 @@ bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice na
         acl_rules_read(r, u->rules);
     else if (u != NULL && u->confined && !is_default)
         acl_rules_read(r, SLICE_LIT(ACL_OF_CONFINED));
-    else if (u != NULL || is_default)
-        acl_rules_read(r, slice_str(is_default ? ACL_OF_DEFAULT : ACL_OF_OTHERS));
+    else if (is_default)
+        acl_rules_read(r, SLICE_LIT(ACL_OF_DEFAULT));
+    else if (u != NULL)
+        read_initial_rights(r, u);
     else
         acl_rules_init(r);
     r->keeps_password = u != NULL;
@@ -158,7 +168,7 @@ static bool remove_denial(struct acl_rules *r, struct slice name)
     return found;
 }
 
-const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule *rule)
+static const char *edit(struct acl_rules *r, bool add, const struct topo_rule *rule)
 {
     static const char *const marks[] = {"", "%R~", "%W~", "~"};
     struct acl_selector *s = &r->selectors[0];
@@ -181,4 +191,9 @@ const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule
         return rest == 0 ? NULL : apply(r, marks[rest], RULE_ANY);
     }
     return revoke_from(of_keys ? &s->keys : &s->channels, of_keys, rule->name, may) ? NULL : NO_SUCH_RULE;
+}
+
+const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule *rule)
+{
+    return acl_rules_note_edit(r, edit(r, add, rule));
 }

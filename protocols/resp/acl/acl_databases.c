@@ -11,6 +11,11 @@ static bool has(const struct acl_databases *d, int64_t db)
     return db >= 0 && db < ACL_DATABASES_MAX && (d->allowed[db / 8] >> (db % 8) & 1);
 }
 
+bool acl_databases_include(const struct acl_databases *d, uint32_t db)
+{
+    return !d->limited || has(d, db);
+}
+
 static bool is_list(struct slice rule)
 {
     return rule.len >= LIST_AT && slice_ieq(slice_of(rule.data, LIST_AT), "db=");

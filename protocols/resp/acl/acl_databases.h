@@ -17,6 +17,7 @@ struct acl_databases {
     uint8_t allowed[ACL_DATABASES_MAX / 8]; /* bitmap */
 };
 
+bool acl_databases_include(const struct acl_databases *d, uint32_t db);
 bool acl_databases_is_rule(struct slice rule);
 /* Applies such a rule. Returns NULL, or an error message without having changed anything. */
 const char *acl_databases_change(struct acl_databases *d, struct slice rule);

@@ -7,9 +7,10 @@
 #include "base/mem.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/topology.h"
-#include "cluster/topology/acl/user_scope.h"
 
 #define SYNTAX "Syntax error"
+/* The only parameter that a rule can name, because frameworks set it for themselves. */
+#define NOTIFY_PARAMETER "notify-keyspace-events"
 #define UNKNOWN "Unknown command or category name in ACL"
 
 /* ---- lifecycle ---- */
@@ -87,7 +88,7 @@ static void set_command(struct acl_selector *s, const struct command *c, bool al
     set_one(s, c->id, allow);
     forget_first_args(s, c->id);
     for (int i = c->id + 1; i < COMMANDS && command_table[i].container == c->id; i++)
-        set_one(s, (unsigned)i, allow);
+        set_command(s, &command_table[i], allow);
 }
 
 /* Appends a command rule, and drops earlier rules for the same name or its subcommands. */
@@ -173,6 +174,15 @@ static const char *set_named(struct acl_selector *s, struct slice name, bool all
     if (c != NULL) {
         set_command(s, c, allow);
         record_rule(s, slice_str(c->fullname), allow);
+        return NULL;
+    }
+    if (slice_ieq(name, "config|set|" NOTIFY_PARAMETER)) {
+        forget_first_args(s, COMMAND_CONFIG_SET);
+        if (allow) {
+            buf_put_be16(&s->first_args, COMMAND_CONFIG_SET);
+            buf_put_lslice(&s->first_args, SLICE_LIT(NOTIFY_PARAMETER));
+        }
+        record_rule(s, name, allow);
         return NULL;
     }
     bar = name.len == 0 || !allow ? NULL : memrchr(name.data, '|', name.len);
@@ -373,6 +383,13 @@ static void forget_passwords(struct acl_rules *r, bool nopass)
     buf_clear(&r->passwords);
 }
 
+const char *acl_rules_note_edit(struct acl_rules *r, const char *error)
+{
+    if (error == NULL && r->origin == ACL_INITIAL)
+        r->origin = ACL_EDITED;
+    return error;
+}
+
 const char *acl_rules_change(struct acl_rules *r, struct slice rule)
 {
     if (rule.len == 0)
@@ -388,14 +405,14 @@ const char *acl_rules_change(struct acl_rules *r, struct slice rule)
     } else if (memchr("><#!", rule.data[0], 4) != NULL) {
         return change_password(r, rule);
     } else if (rule.data[0] == '(' && rule.data[rule.len - 1] == ')') {
-        return add_selector(r, rule, false);
+        return acl_rules_note_edit(r, add_selector(r, rule, false));
     } else if (slice_ieq(rule, "clearselectors")) {
         selectors_keep(r, 1);
     } else if (slice_ieq(rule, "reset")) {
         acl_rules_fini(r);
         acl_rules_init(r);
     } else {
-        return change_selector(&r->selectors[0], rule);
+        return acl_rules_note_edit(r, change_selector(&r->selectors[0], rule));
     }
     return NULL;
 }
@@ -404,6 +421,8 @@ const char *acl_rules_change(struct acl_rules *r, struct slice rule)
 
 void acl_rules_read(struct acl_rules *r, struct slice text)
 {
+    const struct topo_user stored = {.rules = text};
+
     acl_rules_init(r);
     for (size_t at = 0, end; at < text.len; at = end + 1) {
         bool selector = text.data[at] == '(';
@@ -416,6 +435,9 @@ void acl_rules_read(struct acl_rules *r, struct slice text)
         else
             (void)acl_rules_change(r, slice_of(text.data + at, end - at));
     }
+    r->origin = topo_user_has_rule(&stored, SLICE_LIT(USER_ACL_INITIAL))  ? ACL_INITIAL
+                : topo_user_has_rule(&stored, SLICE_LIT(USER_ACL_EDITED)) ? ACL_EDITED
+                                                                          : ACL_EXPLICIT;
 }
 
 void acl_write_commands(const struct acl_selector *s, struct buf *out)
@@ -480,6 +502,8 @@ void acl_rules_write(const struct acl_rules *r, struct buf *out)
         buf_put_str(out, "nopass ");
     if (r->redis_only)
         buf_put_str(out, USER_ACL_REDIS_ONLY " ");
+    if (r->origin != ACL_EXPLICIT)
+        buf_put_str(out, r->origin == ACL_INITIAL ? USER_ACL_INITIAL " " : USER_ACL_EDITED " ");
     buf_put_str(out, r->skips_sanitizing ? "skip-sanitize-payload " : "sanitize-payload ");
     for (size_t at = 0; at < r->passwords.len; at += TOPO_PASSWORD_WORD) {
         buf_put(out, r->passwords.data + at, TOPO_PASSWORD_WORD);
@@ -601,6 +625,38 @@ static bool has_first_arg(const struct acl_selector *s, unsigned id, struct slic
     return false;
 }
 
+static bool may_run_with(const struct acl_selector *s, const struct command *c, const struct slice *argv,
+                         uint32_t argc)
+{
+    if ((c->flags & CMD_NO_AUTH) || may_run(s, c->id))
+        return true;
+    if (c->id == COMMAND_CONFIG_SET)
+        return argc == 4 && has_first_arg(s, c->id, argv[2]);
+    return argc >= 2 && has_first_arg(s, c->id, argv[1]);
+}
+
+/* What a command does with keys that no argument names. KEYS and SCAN omit keys instead (acl_rules_show_key). */
+static uint32_t operations_on_all_keys(const struct command *c)
+{
+    switch (c->id) {
+    case COMMAND_RANDOMKEY:
+    case COMMAND_CLUSTER_GETKEYSINSLOT:
+    case COMMAND_MONITOR:
+    case COMMAND_SLOWLOG_GET:
+    case COMMAND_SYNC:
+    case COMMAND_PSYNC:
+        return MAY_READ;
+    case COMMAND_FLUSHALL:
+    case COMMAND_FLUSHDB:
+    case COMMAND_SWAPDB:
+        return MAY_WRITE;
+    case COMMAND_DEBUG:
+        return MAY_READ | MAY_WRITE;
+    default:
+        return 0;
+    }
+}
+
 /* Channels are arguments 1 to the returned index; 0 means none. Unsubscribing is always allowed. */
 static uint32_t last_channel(const struct command *c, uint32_t argc)
 {
@@ -626,8 +682,10 @@ static enum acl_denied check_selector(const struct subject *a, const struct comm
     *ret_at = 0;
     if (!acl_databases_allow(&s->databases, a->db, c, argv, argc, ret_at))
         return ACL_NO_DATABASE;
-    if (!(c->flags & CMD_NO_AUTH) && !may_run(s, c->id) && (argc < 2 || !has_first_arg(s, c->id, argv[1])))
+    if (!may_run_with(s, c, argv, argc))
         return ACL_NO_COMMAND;
+    if (operations_on_all_keys(c) != 0 && !may_use(a, RULE_KEY, operations_on_all_keys(c), RULE_ANY, true))
+        return ACL_NO_KEY;
     if ((!s->all_keys || a->rules->some_keys_denied) && command_keys(c, argv, argc, &keys)) {
         EACH_KEY(i, &keys)
         {
@@ -718,6 +776,17 @@ bool acl_rules_allow_prefixes(const struct acl_rules *r, const uint8_t *host, co
         if (allowed)
             return true;
     }
+    return false;
+}
+
+bool acl_rules_show_key(const struct acl_rules *r, const uint8_t *host, uint32_t db, struct slice key)
+{
+    if (r->count != 0 && !r->selectors->databases.limited && access_digest_allows(&r->digest, MAY_READ, key))
+        return true;
+    for (struct subject a = {r, 0, host, db}; a.selector < r->count; a.selector++)
+        if (acl_databases_include(&r->selectors[a.selector].databases, db) &&
+            may_use(&a, RULE_KEY, MAY_READ, key, false))
+            return true;
     return false;
 }
 

@@ -21,7 +21,11 @@ struct acl_selector {
 };
 enum { ACL_MAY_READ = 1, ACL_MAY_WRITE = 2 };
 
+/* Where the selectors come from (USER_ACL_INITIAL). Redis commands do not show it. */
+enum acl_origin { ACL_EXPLICIT, ACL_INITIAL, ACL_EDITED };
+
 struct acl_rules {
+    enum acl_origin origin;
     bool on, nopass;
     bool skips_sanitizing;          /* reported only: payloads are always fully validated */
     bool redis_only;                /* USER_ACL_REDIS_ONLY; Redis commands do not show it */
@@ -35,9 +39,9 @@ struct acl_rules {
 };
 enum { ACL_TEXT_MAX = 256 << 10 };
 
-/* Defaults for users without rules: "default", and users created by gomsgctl. */
+/* The rules of "default", without and with a password. */
 #define ACL_OF_DEFAULT "on nopass sanitize-payload ~* &* +@all"
-#define ACL_OF_OTHERS "on sanitize-payload ~* &* +@all"
+#define ACL_OF_PROTECTED_DEFAULT "on sanitize-payload ~* &* +@all"
 /* Default for a confined user. GOMSG runs gomsgctl's subcommands, which the user's tags authorize. */
 #define ACL_OF_CONFINED "on sanitize-payload resetchannels -@all +gomsg"
 
@@ -45,6 +49,8 @@ void acl_rules_init(struct acl_rules *r); /* a new user: off, and may do nothing
 void acl_rules_fini(struct acl_rules *r);
 /* Applies one rule. Returns NULL, or Redis' error message without having changed anything. */
 const char *acl_rules_change(struct acl_rules *r, struct slice rule);
+/* Records a change of the selectors, unless it failed with `error`. Returns `error`. */
+const char *acl_rules_note_edit(struct acl_rules *r, const char *error);
 /* Initializes r from the output of acl_rules_write. Skips commands that this build does not know. */
 void acl_rules_read(struct acl_rules *r, struct slice text);
 void acl_rules_write(const struct acl_rules *r, struct buf *out);
@@ -87,6 +93,8 @@ bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, uint32_t
 bool acl_rules_allow_prefixes(const struct acl_rules *r, const uint8_t *host, const struct command *c,
                               const struct slice *argv, uint32_t argc, uint32_t operations,
                               const struct slice *prefixes, uint32_t count);
+/* Whether the user may learn that this key exists from a listing or a notification. */
+bool acl_rules_show_key(const struct acl_rules *r, const uint8_t *host, uint32_t db, struct slice key);
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
                              bool is_pattern);
 /* The MAY_… operations that the command performs on the key or channel in argv[i]. */

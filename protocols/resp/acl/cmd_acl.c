@@ -296,6 +296,8 @@ void cmd_acl_setuser(struct exec *x)
             reply_errorf(&x->r, "ERR Error in ACL SETUSER modifier '%.*s': %s",
                          (int)MIN_OF(rule.len, (size_t)128), (const char *)rule.data, wrong);
     }
+    if (wrong == NULL && slice_eq(name, acl_principal(x->s)))
+        x->s->disabled_itself = !r.on;
     if (wrong == NULL)
         propose_rules(x, name, u, &r, x->argv + 3, x->argc - 3);
     buf_fini(&rule);
@@ -333,6 +335,8 @@ void cmd_acl_deluser(struct exec *x)
     struct reply ok_reply;
     int64_t n = 0;
 
+    if (!exec_view_is_current(x))
+        return;
     for (uint32_t i = 2; i < x->argc; i++) {
         if (slice_eq(x->argv[i], SLICE_LIT("default"))) {
             reply_error(&x->r, "ERR The 'default' user cannot be removed");
@@ -389,6 +393,7 @@ static void reply_user(struct names *n, struct slice name)
     buf_put_slice(&line, name);
     buf_put_u8(&line, ' ');
     shown.redis_only = false; /* tools copy this text to Redis servers */
+    shown.origin = ACL_EXPLICIT;
     acl_rules_write(&shown, &line);
     reply_bulk(&n->x->r, buf_slice(&line));
     buf_fini(&line);
@@ -421,12 +426,14 @@ static void list_users(struct exec *x, bool described)
 
 void cmd_acl_list(struct exec *x)
 {
-    list_users(x, true);
+    if (exec_view_is_current(x))
+        list_users(x, true);
 }
 
 void cmd_acl_users(struct exec *x)
 {
-    list_users(x, false);
+    if (exec_view_is_current(x))
+        list_users(x, false);
 }
 
 static void reply_part(struct reply *r, const char *name, const struct acl_selector *s,
@@ -460,7 +467,8 @@ void cmd_acl_getuser(struct exec *x)
     struct reply *r = &x->r;
 
     if (u == NULL) {
-        reply_null(r);
+        if (exec_view_is_current(x))
+            reply_null(r);
         return;
     }
     reply_map(r, u->selectors[0].databases.limited ? 7 : 6);
@@ -566,7 +574,7 @@ void cmd_acl_dryrun(struct exec *x)
             return;
         }
         snprintf(name, sizeof(name), "%.*s", (int)x->argv[2].len, (const char *)x->argv[2].data);
-        acl_explain(text, sizeof(text), name, c, why, &argv[at]);
+        acl_explain(text, sizeof(text), name, c, why, why == ACL_NO_KEY && at == 0 ? &RULE_ANY : &argv[at]);
         reply_bulk_str(&x->r, text);
     }
 }

@@ -74,11 +74,13 @@ static void admin_done(struct resp_admin_call *call)
         else if (call->err == 0)
             reply_bulk(&r, buf_slice(&call->answer));
         else
-            reply_errorf(&r, "%s %.*s", call->err == ERR_ACCESS ? "NOPERM" : "ERR",
+            reply_errorf(&r, "%s %.*s",
+                         call->err == ERR_ACCESS     ? "NOPERM"
+                         : call->err == ERR_NO_LEASE ? "CLUSTERDOWN"
+                                                     : "ERR",
                          (int)MIN_OF(call->answer.len, (size_t)400), (const char *)call->answer.data);
         s->runs_admin_call = false;
         session_unblock(s);
-        session_end_killed(s);
     }
     if (call->file_bytes != 0)
         close(call->file);
@@ -109,8 +111,10 @@ static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool
     a->call.worker = x->w->worker;
     a->call.done = admin_done;
     a->call.ctl = x->s->ctl;
-    a->call.from_loopback = session_is_trusted(x->s);
     a->call.by_redis_command = x->cmd->id != COMMAND_GOMSG;
+    /* A local client that has logged in, and whose ACL allows SHUTDOWN, needs no trust beyond that. */
+    a->call.from_loopback =
+        session_is_trusted(x->s) || (a->call.by_redis_command && login_lost_loopback_trust(&x->s->login));
     conn_peer_ip(x->s->c, a->call.host);
     a->call.by = audit_actor_of(x->s->c, SLICE_NONE);
     a->call.argc = argc;

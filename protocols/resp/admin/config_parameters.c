@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "base/no_effect.h"
 #include "cluster/topology/topology.h"
-#include "config/config.h"
+#include "config/change.h"
 #include "kv/number.h"
 #include "partition/cache_mode.h"
 #include "partition/replica_reads.h"
@@ -33,7 +33,7 @@
 
 static const struct config *config_of(const struct exec *x)
 {
-    return x->w->front->o.config;
+    return x->config_change != NULL ? x->config_change->cfg : x->w->front->o.config;
 }
 
 /* Returns an error message or NULL. */
@@ -485,24 +485,30 @@ void parameters_keepalive(int fd, uint32_t seconds)
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &tries, sizeof(tries));
 }
 
+/* Adds a value to the change that is being collected, if any. */
 static const char *set_option(struct exec *x, const char *name, const char *text)
 {
+    struct config_change unused = config_change_of(config_of(x));
     struct buf errors = {0};
-    struct config *config = x->w->front->o.config;
-    int err =
-        config == NULL ? ERR_INVALID : config_set_awaited(config, name, text, x->config_waiter, &errors);
+    int err = config_of(x) == NULL ? ERR_INVALID
+                                   : config_change_set(x->config_change != NULL ? x->config_change : &unused,
+                                                       name, text, &errors);
 
+    config_change_fini(&unused);
     buf_fini(&errors);
-    return err == 0 ? NULL : err == ERR_INVALID ? OUT_OF_RANGE : topology_answer_text(err);
+    return err == 0 ? NULL : OUT_OF_RANGE;
 }
 
 /* The password itself is not stored. GET returns its hash as in ACL LIST, and setting that hash is a
- * no-op. */
+ * no-op. The hash allows offline guessing, so a client that can only read parameters does not get it. */
 static void get_password(struct exec *x, char *text, size_t size)
 {
     const struct buf *all = &acl_find(x->w, SLICE_LIT("default"))->passwords;
+    size_t shown = acl_has_command(x->s, "config|set") || acl_has_command(x->s, "config|rewrite")
+                       ? TOPO_PASSWORD_WORD
+                       : 0;
 
-    snprintf(text, size, "%.*s", (int)MIN_OF(all->len, (size_t)TOPO_PASSWORD_WORD), (const char *)all->data);
+    snprintf(text, size, "%.*s", (int)MIN_OF(all->len, shown), (const char *)all->data);
 }
 
 bool parameters_is_password(struct exec *x, struct slice value)
@@ -516,9 +522,10 @@ bool parameters_is_password(struct exec *x, struct slice value)
 /* cmd_config_set proposes it when the others are set. */
 static const char *set_password(struct exec *x, struct slice value, bool apply)
 {
+    (void)x;
     (void)value;
     (void)apply;
-    return x->in_exec ? "not inside a transaction" : NULL;
+    return NULL;
 }
 
 static void get_hll_sparse(struct exec *x, char *text, size_t size)
@@ -541,17 +548,12 @@ static const char *set_hll_sparse(struct exec *x, struct slice value, bool apply
 static const char *set_maxmemory(struct exec *x, struct slice value, bool apply)
 {
     char text[32];
-    const char *err;
     uint64_t v;
 
     if (!number_parse_memory(value, &v))
         return NOT_MEMORY;
-    if (!apply)
-        return NULL;
     snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
-    err = set_option(x, "kv.maxmemory", text);
-    maxmemory_enforce(x->w->front); /* so that it applies to the next command */
-    return err;
+    return apply ? NULL : set_option(x, "kv.maxmemory", text);
 }
 
 static void get_policy(struct exec *x, char *text, size_t size)
@@ -563,17 +565,10 @@ static const char *set_policy(struct exec *x, struct slice value, bool apply)
 {
     static const char *const words[] = {"volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
                                         "allkeys-lru",  "allkeys-lfu",  "allkeys-random",  "noeviction"};
-    const char *err;
 
-    for (size_t i = 0; i < ARRAY_LEN(words); i++) {
-        if (!slice_ieq(value, words[i]))
-            continue;
-        if (!apply)
-            return NULL;
-        err = set_option(x, "kv.maxmemory_policy", words[i]);
-        maxmemory_enforce(x->w->front); /* as above */
-        return err;
-    }
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        if (slice_ieq(value, words[i]))
+            return apply ? NULL : set_option(x, "kv.maxmemory_policy", words[i]);
     return "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "
            "volatile-ttl, "
            "allkeys-lru, allkeys-lfu, allkeys-random, noeviction";
@@ -589,7 +584,7 @@ static const char *set_bulk_max(struct exec *x, struct slice value, bool apply)
     if (v < 1024 * 1024 || v > REQUEST_BULK_MAX)
         return "argument must be between 1048576 and 536870912 inclusive";
     snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
-    return apply ? set_option(x, "resp.max_bulk_bytes", text) : NULL;
+    return apply ? NULL : set_option(x, "resp.max_bulk_bytes", text);
 }
 
 /* Sets a numeric option. `unit` is "s", "ms" or empty. */
@@ -603,7 +598,7 @@ static const char *set_number(struct exec *x, const char *option, struct slice v
     if (wrong != NULL)
         return wrong;
     snprintf(text, sizeof(text), "%lld%s", (long long)v, unit);
-    return apply ? set_option(x, option, text) : NULL;
+    return apply ? NULL : set_option(x, option, text);
 }
 
 static const char *set_search_timeout(struct exec *x, struct slice value, bool apply)
@@ -651,7 +646,7 @@ static const char *set_appendfsync(struct exec *x, struct slice value, bool appl
     if (!may_change_durability(x->s))
         return "it applies to the writes of all users: it needs the tag administrator, or a rule for "
                "verb:config.set";
-    if (!apply)
+    if (apply)
         return NULL;
     /* GET reports everysec at ack level quorum, and setting that value again must not lower the level. */
     if (config_of(x) != NULL && CONFIG_GET(config_of(x), kv_ack) == CONFIG_ACK_QUORUM &&
@@ -680,7 +675,7 @@ static const char *set_loglevel(struct exec *x, struct slice value, bool apply)
 
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (slice_ieq(value, words[i][0]))
-            return apply ? set_option(x, "diag.level", words[i][1]) : NULL;
+            return apply ? NULL : set_option(x, "diag.level", words[i][1]);
     return "argument(s) must be one of the following: debug, verbose, notice, warning, nothing";
 }
 
@@ -710,6 +705,7 @@ struct parameters {
     uint64_t version;                   /* atomic */
     char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
     char *first[ARRAY_LEN(parameters)]; /* owned: the defaults of those in resp.parameters; NULL for others */
+    bool client_enabled_aof;            /* atomic: its last CONFIG SET appendonly said yes */
     const struct parameter *lowered_ack; /* atomic, borrowed: it changed kv.ack from auto; or NULL */
 };
 
@@ -812,17 +808,6 @@ static const char *check_taken(const struct parameter *p, struct slice value)
                                             : "argument(s) must be one of the values that Redis accepts";
 }
 
-static bool client_enabled_aof(struct parameters *all)
-{
-    size_t index = (size_t)(parameter_find(SLICE_LIT("appendonly")) - parameters);
-    bool enabled;
-
-    mutex_lock(&all->mutex);
-    enabled = all->taken[index] != NULL && slice_ieq(slice_str(all->taken[index]), "yes");
-    mutex_unlock(&all->mutex);
-    return enabled;
-}
-
 /* A client that turns persistence off does not want to wait for the disk. That lowers only the default of kv.ack,
  * and turning the same parameter on again, as after a bulk load, restores it. So does `appendonly yes`. */
 static const char *follow_persistence(struct exec *x, const struct parameter *p, struct slice value)
@@ -836,9 +821,11 @@ static const char *follow_persistence(struct exec *x, const struct parameter *p,
         return NULL;
     if (!may_change_durability(x->s))
         return NULL;
+    if (!is_save)
+        __atomic_store_n(&all->client_enabled_aof, slice_ieq(value, "yes"), __ATOMIC_RELAXED);
     setting = CONFIG_GET(config_of(x), kv_ack_setting);
-    /* Without a command, a failed CONFIG SET is restoring the previous value. */
-    if (x->cmd != NULL && (is_save ? value.len == 0 && !client_enabled_aof(all) : slice_ieq(value, "no"))) {
+    if (is_save ? value.len == 0 && !__atomic_load_n(&all->client_enabled_aof, __ATOMIC_RELAXED)
+                : slice_ieq(value, "no")) {
         if (setting != CONFIG_ACK_AUTO || CONFIG_GET(config_of(x), kv_ack) != CONFIG_ACK_SYNCED)
             return NULL;
         __atomic_store_n(&all->lowered_ack, p, __ATOMIC_RELAXED);
@@ -847,8 +834,9 @@ static const char *follow_persistence(struct exec *x, const struct parameter *p,
     lowered_by = __atomic_load_n(&all->lowered_ack, __ATOMIC_RELAXED);
     if (lowered_by == NULL || (lowered_by != p && (is_save || !slice_ieq(value, "yes"))))
         return NULL;
-    forget_lowered_ack(x->w->front);
-    return setting == CONFIG_ACK_LEADER ? set_option(x, "kv.ack", "auto") : NULL;
+    /* It is still auto if the same change has lowered it. */
+    return setting == CONFIG_ACK_LEADER || setting == CONFIG_ACK_AUTO ? set_option(x, "kv.ack", "auto")
+                                                                      : NULL;
 }
 
 static const char *set_taken(struct exec *x, const struct parameter *p, struct slice value, bool apply)
@@ -857,10 +845,12 @@ static const char *set_taken(struct exec *x, const struct parameter *p, struct s
     const char *wrong = check_taken(p, value);
     char **at = &all->taken[p - parameters];
 
-    if (wrong == NULL && apply)
+    if (wrong == NULL && !apply)
         wrong = follow_persistence(x, p, value);
     if (wrong != NULL || !apply)
         return wrong;
+    if (config_of(x) != NULL && CONFIG_GET(config_of(x), kv_ack_setting) != CONFIG_ACK_LEADER)
+        forget_lowered_ack(x->w->front);
     mutex_lock(&all->mutex);
     mem_free(*at);
     *at = mem_strdup_slice(value);
@@ -886,6 +876,15 @@ const char *parameter_set(struct exec *x, const struct parameter *p, struct slic
 
     __atomic_add_fetch(&x->w->front->parameters->version, apply, __ATOMIC_RELEASE);
     return wrong;
+}
+
+const char *parameter_set_now(struct resp_front *f, const struct parameter *p, struct slice value,
+                              struct config_change *options)
+{
+    struct exec x = {.w = &f->workers[0], .config_change = options};
+    const char *wrong = parameter_set(&x, p, value, false);
+
+    return wrong != NULL ? wrong : parameter_set(&x, p, value, true);
 }
 
 /* ---- parameters without effect ---- */
@@ -932,7 +931,8 @@ static bool is_in_option(const struct parameter *p)
 }
 
 /* Applies one "name value" entry, which ends at a semicolon. Returns an error message or NULL. */
-static const char *apply_pair(struct exec *x, const char *pair, size_t len)
+static const char *apply_pair(struct resp_front *f, const char *pair, size_t len,
+                              struct config_change *options)
 {
     size_t name_len = MIN_OF(strcspn(pair, " "), len), from = name_len + strspn(pair + name_len, " ");
     const struct parameter *p = parameter_find(slice_of(pair, name_len));
@@ -943,13 +943,14 @@ static const char *apply_pair(struct exec *x, const char *pair, size_t len)
         return "there is no such parameter";
     if (p->kept && p->set != set_max_clients) /* older releases accepted maxclients here */
         return "it is an option under another name, or kept with the users";
-    return parameter_set(x, p, slice_of(pair + from, len - from), true);
+    return parameter_set_now(f, p, slice_of(pair + from, len - from), options);
 }
 
 int resp_front_configure(struct resp_front *f)
 {
     struct exec x = {.w = &f->workers[0]};
-    const char *at = f->o.config != NULL ? f->o.config->resp_parameters : "";
+    const char *at = f->o.config != NULL ? f->o.config->resp_parameters : "", *wrong = NULL;
+    struct config_change options = config_change_of(f->o.config);
     char text[PARAMETER_TEXT_MAX];
 
     for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
@@ -958,15 +959,14 @@ int resp_front_configure(struct resp_front *f)
         stored_text(&x, &parameters[i], text, sizeof(text));
         f->parameters->first[i] = mem_strdup(text);
     }
-    for (size_t len; *(at += strspn(at, "; ")) != '\0'; at += len) {
-        const char *wrong = apply_pair(&x, at, len = strcspn(at, ";"));
-
-        if (wrong != NULL) {
+    for (size_t len; wrong == NULL && *(at += strspn(at, "; ")) != '\0'; at += len) {
+        wrong = apply_pair(f, at, len = strcspn(at, ";"), &options);
+        if (wrong != NULL)
             diag_error("resp.parameters is invalid", "parameter=\"%.*s\" why=\"%s\"", (int)len, at, wrong);
-            return ERR_INVALID;
-        }
     }
-    return 0;
+    config_publish(f->o.config, &options);
+    config_change_fini(&options);
+    return wrong == NULL ? 0 : ERR_INVALID;
 }
 
 bool parameters_put_changed(struct exec *x, struct buf *out)

@@ -7,6 +7,7 @@
 
 enum { PARAMETER_TEXT_MAX = 4200 };
 
+struct config_change;
 struct exec;
 struct no_effect_report;
 struct parameters;
@@ -26,8 +27,12 @@ void parameters_free(struct parameters *p);
 const struct parameter *parameter_at(size_t i);            /* NULL past the end */
 const struct parameter *parameter_find(struct slice name); /* by either name; NULL: there is none */
 void parameter_text(struct exec *x, const struct parameter *p, char *text, size_t size);
-/* Validates a value, and sets it if `apply` is true. Returns an error message or NULL. */
+/* Without `apply`, validates the value and adds the options that it sets to x->config_change. With it, sets what
+ * is not an option. Returns an error message or NULL. */
 const char *parameter_set(struct exec *x, const struct parameter *p, struct slice value, bool apply);
+/* Both steps, without a client. The caller publishes `options`. */
+const char *parameter_set_now(struct resp_front *f, const struct parameter *p, struct slice value,
+                              struct config_change *options);
 /* Whether `value` is the current requirepass: the text that GET returns, or empty if there is no password. */
 bool parameters_is_password(struct exec *x, struct slice value);
 /* Appends the NUL-terminated value of resp.parameters: all parameters that differ from their defaults.

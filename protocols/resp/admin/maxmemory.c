@@ -5,7 +5,7 @@
 #include "base/clock.h"
 #include "base/memory_budget.h"
 #include "base/engine_budget.h"
-#include "config/config.h"
+#include "config/change.h"
 #include "partition/memory_accounting.h"
 #include "partition/slot_routing.h"
 #include "protocols/resp/admin/write_blockers.h"
@@ -114,8 +114,9 @@ static uint64_t eviction_target(struct resp_front *f)
     return budget == 0 ? automatic : MIN_OF(automatic, budget - budget / 16);
 }
 
-static void apply_limits(struct resp_front *f) REQUIRES(f->maxmemory.mutex)
+static void apply_limits(void *front)
 {
+    struct resp_front *f = front;
     enum kv_policy policy = (enum kv_policy)OPTION_OF(f, kv_maxmemory_policy);
     uint64_t max = OPTION_OF(f, kv_maxmemory), target = eviction_target(f), limit;
     /* As in Redis, a policy without a configured limit evicts nothing. */
@@ -131,14 +132,8 @@ static void apply_limits(struct resp_front *f) REQUIRES(f->maxmemory.mutex)
         limit = MIN_OF(limit, led_target(minus(target, m.outbox_bytes), &m));
         full |= m.led_bytes >= limit && engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY);
     }
-    if (f->maxmemory.changes != 0) {
-        /* The previous limit says nothing about what another policy may evict. */
-        limit = policy == f->maxmemory.policy ? MAX_OF(limit, f->maxmemory.limit) : UINT64_MAX;
-        full &= m.led_bytes >= limit;
-    }
-    f->maxmemory.limit = limit;
-    f->maxmemory.policy = policy;
     STORE(f->evicts, evicts);
+    partitions_set_eviction_policy(f->o.partitions, policy);
     partitions_limit_memory(f->o.partitions, limit);
     evicting = partitions_evict(f->o.partitions, policy, minus(m.led_bytes, limit));
     STORE(f->over_memory, (full && !evicting && (evicts || limit == 0)) || budget_is_short());
@@ -146,26 +141,15 @@ static void apply_limits(struct resp_front *f) REQUIRES(f->maxmemory.mutex)
 
 void maxmemory_enforce(struct resp_front *f)
 {
-    mutex_lock(&f->maxmemory.mutex);
-    apply_limits(f);
-    mutex_unlock(&f->maxmemory.mutex);
+    /* A mixture of old and new options could evict keys. The change ends with maxmemory_apply_options. */
+    mutex_lock(&f->maxmemory_lock);
+    (void)config_while_stable(apply_limits, f);
+    mutex_unlock(&f->maxmemory_lock);
 }
 
-void maxmemory_begin_change(struct resp_front *f)
+void maxmemory_apply_options(void *front)
 {
-    mutex_lock(&f->maxmemory.mutex);
-    apply_limits(f);
-    f->maxmemory.changes++;
-    mutex_unlock(&f->maxmemory.mutex);
-}
-
-void maxmemory_end_change(struct resp_front *f)
-{
-    mutex_lock(&f->maxmemory.mutex);
-    CHECK(f->maxmemory.changes > 0);
-    f->maxmemory.changes--;
-    apply_limits(f);
-    mutex_unlock(&f->maxmemory.mutex);
+    apply_limits(front);
 }
 
 bool maxmemory_budget_allows(const struct resp_front *f, uint64_t bytes)

@@ -22,8 +22,7 @@ enum {
     WAIT_MAX_US = 5000000,
     BUFFER_MAX = 128 << 10, /* per direction; one read can exceed it */
     /* Per node. Handshakes use the primary's control worker and the connection limit of its bus port. */
-    DIALS_MAX = 32,
-    TLS_DIALS_MAX = 4, /* more would delay the lease renewals on that worker */
+    DIALS_MAX = 4, /* more would delay the lease renewals on that worker */
 };
 
 static const char no_primary_error[] =
@@ -85,14 +84,6 @@ static void relay_close(struct relay *r)
     relay_free(r);
 }
 
-/* Makes the close send a reset. The primary would take a plain close for a client that still awaits replies. */
-static void reset_on_close(struct conn *tunnel)
-{
-    struct linger at_once = {.l_onoff = 1, .l_linger = 0};
-
-    (void)setsockopt(conn_fd(tunnel), SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once));
-}
-
 static void side_closed(struct conn *c, int reason)
 {
     struct relay *r = c->session;
@@ -100,8 +91,9 @@ static void side_closed(struct conn *c, int reason)
     (void)reason;
     if (r == NULL)
         return;
+    /* The primary would take an orderly close for a client that still awaits replies. */
     if (c == r->client && r->tunnel != NULL)
-        reset_on_close(r->tunnel);
+        conn_reset_on_close(r->tunnel);
     relay_close(r);
 }
 
@@ -204,7 +196,7 @@ static void dial(struct relay *r)
     };
 
     conn_describe_origin(r->client, &o.origin);
-    if (!CONFIG_GET(w->forward->front->o.config, security_trust_loopback))
+    if (CONFIG_GET(w->forward->front->o.config, security_trust_loopback) == CONFIG_TRUST_FALSE)
         o.origin.is_local = false;
     r->dial = bus_tunnel_dial(w->forward->bus, w->worker, &o);
     if (r->dial != NULL)
@@ -297,8 +289,7 @@ static void serve_locally(struct relay *r)
 static void advance_waiting(struct forward_worker *w)
 {
     struct forward *fw = w->forward;
-    bool tls = CONFIG_GET(fw->front->o.config, cluster_tls) != CONFIG_BUS_TLS_OFF;
-    unsigned dials_max = MAX_OF((tls ? TLS_DIALS_MAX : DIALS_MAX) / fw->workers_count, 1u);
+    unsigned dials_max = MAX_OF(DIALS_MAX / fw->workers_count, 1u);
     uint64_t now_us = worker_now_us(w->worker);
     bool here = forward_serves_here(fw), cluster_mode = is_in_cluster_mode(fw->front);
 

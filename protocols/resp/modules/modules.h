@@ -15,9 +15,6 @@ uint32_t module_acl_category(struct slice name); /* 0: no such module */
 
 /* ---- rdb_values.c; any thread ---- */
 
-/* Appends the type byte and value of a key that holds a document or a filter. */
-void module_value_dump(struct kv_ctx *kv, struct slice key, struct buf *out);
-
 /* Zero-initialized. A document, unless the filter has layers. */
 struct module_value {
     struct doc_value document;

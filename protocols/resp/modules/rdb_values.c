@@ -1,57 +1,8 @@
-/* JSON documents and Bloom filters in the formats that Redis exchanges.
- *
- *     ReJSON-RL 3   JSON text; written, because Redis 8.0 and Redis Stack read nothing newer
- *     ReJSON-RL 4   CBOR
- *     MBbloom-- 4   items, layers, options, expansion; per layer: capacity, error rate, hashes, bits per item,
- *                   bits, bits_log, data, items */
+/* Reads JSON documents and Bloom filters in the formats that Redis exchanges (kv/rdb_dump.h). */
 #include "base/mem.h"
+#include "kv/rdb_dump.h"
 #include "protocols/resp/modules/modules.h"
 #include "rdb/module_fields.h"
-
-enum { JSON_AS_TEXT = 3, JSON_AS_CBOR = 4, BLOOM_VERSION = 4 };
-
-static void dump_document(const struct doc_value *root, struct buf *out)
-{
-    struct buf text = {0};
-
-    doc_put_text(&text, root);
-    rdb_module_put_begin(out, kv_type_name(KV_JSON), JSON_AS_TEXT);
-    rdb_module_put_string(out, buf_slice(&text));
-    buf_fini(&text);
-}
-
-static void dump_filter(const struct kv_bloom *b, struct buf *out)
-{
-    rdb_module_put_begin(out, kv_type_name(KV_BLOOM), BLOOM_VERSION);
-    rdb_module_put_unsigned(out, bloom_items(b));
-    rdb_module_put_unsigned(out, b->count);
-    rdb_module_put_unsigned(out, b->options);
-    rdb_module_put_unsigned(out, b->expansion);
-    for (const struct bloom_layer *l = b->layers; l < b->layers + b->count; l++) {
-        rdb_module_put_unsigned(out, l->capacity);
-        rdb_module_put_double(out, l->error_rate);
-        rdb_module_put_unsigned(out, l->hashes);
-        rdb_module_put_double(out, l->bits_per_item);
-        rdb_module_put_unsigned(out, 8 * l->bytes);
-        rdb_module_put_unsigned(out, l->bits_log);
-        rdb_module_put_string(out, slice_of(l->data, l->bytes));
-        rdb_module_put_unsigned(out, l->items);
-    }
-}
-
-void module_value_dump(struct kv_ctx *kv, struct slice key, struct buf *out)
-{
-    const struct kv_json *document;
-    const struct kv_bloom *filter;
-
-    if (kv_json_get(kv, key, &document) == 0) {
-        dump_document(&document->root, out);
-    } else {
-        CHECK(kv_bloom_get(kv, key, &filter) == 0);
-        dump_filter(filter, out);
-    }
-    rdb_module_put_end(out);
-}
 
 /* ---- reading ---- */
 

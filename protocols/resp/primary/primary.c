@@ -9,7 +9,6 @@
 #include "partition/pending_writes.h"
 #include "partition/redis_mode_key_copy.h"
 #include "partition/replica_reads.h"
-#include "partition/standby.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/transaction.h"
@@ -79,12 +78,6 @@ static uint32_t flags_of(const struct exec *x)
 bool primary_command_writes(const struct exec *x)
 {
     return (flags_of(x) & (CMD_WRITE | CMD_OUTBOX)) != 0;
-}
-
-bool primary_replica_serves(const struct exec *x)
-{
-    return !primary_command_writes(x) &&
-           (primary_is_follower(x->w->front) || partitions_are_standby(x->w->front->o.partitions));
 }
 
 static bool may_write(const struct exec *x)

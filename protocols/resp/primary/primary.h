@@ -22,8 +22,6 @@ bool primary_reports_replica(const struct resp_front *f);
 /* This node is in the ISR of the keys, and its topology is current. */
 bool primary_link_is_up(const struct resp_front *f);
 
-/* This node is a follower, and can run the command on its replica. Scripts fail at their first write. */
-bool primary_replica_serves(const struct exec *x);
 /* Returns true after answering a write on a follower with READONLY. */
 bool primary_reject_write(struct exec *x);
 /* The same for a read on a replica that has never caught up, or must not serve stale data. Also true if the

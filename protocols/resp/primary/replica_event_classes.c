@@ -77,9 +77,8 @@ static struct registration *registration_new(struct resp_worker *w)
     if (number_in(topo_pairs_get(topo_config(v, SETTING), slice_of(node, sizeof(node)))) == be32_get(classes))
         return NULL;
     r = mem_alloc(sizeof(*r));
-    *r = (struct registration){
-        .proposal = {.worker = w->worker, .done = registered, .until_us = clock_mono_us() + PROPOSAL_US},
-        .w = w};
+    *r = (struct registration){.proposal = {.done = registered, .until_us = clock_mono_us() + PROPOSAL_US},
+                               .w = w};
     buf_put_lslice(&pair, slice_of(node, sizeof(node)));
     buf_put_lslice(&pair, slice_of(classes, sizeof(classes)));
     topo_cmd_config_edit(&r->proposal.command, SLICE_LIT(SETTING), buf_slice(&pair), SLICE_NONE);
@@ -102,6 +101,8 @@ bool replica_event_classes_await(struct exec *x)
 
     if (r == NULL)
         return false;
+    /* Only now, because a stopped worker would never free the proposal of the periodic maintenance. */
+    r->proposal.worker = x->w->worker;
     r->conn_id = x->s->c->id;
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;

@@ -1,21 +1,24 @@
 #include "protocols/resp/primary/shared_parameters.h"
 
+#include <stdio.h>
+
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "config/change.h"
 #include "partition/standby.h"
 #include "protocols/resp/admin/config_parameters.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/exec.h"
 #include "protocols/resp/primary/primary.h"
-#include "protocols/resp/primary/replica_event_classes.h"
-#include "protocols/resp/topology_propose.h"
 
 /* Of the topology. It has a pair for each parameter, whose value is:
  *   be64 wall time of the command in ms | lslice value | lslice the primary's configured value */
 #define SETTING "cluster.redis_parameters"
 
 /* Sorted, as pairs must be. None may map to a cluster-wide option, as proto-max-bulk-len does: those already
- * survive a failover, and setting one waits for the thread that adopts these. */
+ * survive a failover. */
 static const char *const names[] = {
     "busy-reply-threshold",  "client-output-buffer-limit", "maxmemory",
     "min-replicas-to-write", "notify-keyspace-events",     "timeout",
@@ -25,9 +28,6 @@ struct parameter_state {
     char *configured; /* owned: by the configuration, as read at `configured_ms` */
     int64_t configured_ms;
     struct buf adopted; /* the pair's value */
-    /* lslices, oldest first: values that this node has applied and proposed, but not yet seen committed.
-     * Applying one again when it commits could undo a later CONFIG SET. */
-    struct buf proposed;
 };
 
 struct shared_parameters {
@@ -48,141 +48,124 @@ void shared_parameters_free(struct shared_parameters *shared) NO_THREAD_SAFETY_A
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         mem_free(shared->of[i].configured);
         buf_fini(&shared->of[i].adopted);
-        buf_fini(&shared->of[i].proposed);
     }
     mutex_fini(&shared->mutex);
     mem_free(shared);
 }
 
-void shared_parameters_note_configured(struct resp_front *f)
+bool shared_parameters_apply(struct resp_front *f)
+{
+    return cluster_on(f) && primary_mode(f);
+}
+
+/* The stored value, or SLICE_NONE if there is none or the configuration has a newer one. */
+static struct slice value_in_force(struct slice stored, const struct parameter_state *state)
+{
+    struct reader r = reader_of(stored);
+    int64_t set_ms = (int64_t)reader_be64(&r);
+    struct slice value = reader_lslice(&r);
+    struct slice replaced = reader_lslice(&r);
+
+    if (r.bad || (state->configured_ms > set_ms && !slice_eq(replaced, slice_str(state->configured))))
+        return SLICE_NONE;
+    return value.len == 0 ? SLICE_LIT("") : value;
+}
+
+void shared_parameters_note_configured(struct resp_front *f, struct config_change *reloaded)
 {
     struct shared_parameters *shared = f->shared_parameters;
+    struct exec x = {.w = &f->workers[0], .config_change = reloaded};
 
     mutex_lock(&shared->mutex);
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const struct parameter *p = parameter_find(slice_str(names[i]));
         struct parameter_state *state = &shared->of[i];
         char text[PARAMETER_TEXT_MAX];
+        struct slice value;
 
-        if (state->configured != NULL && !p->kept)
+        if (reloaded != NULL && !p->kept)
             continue; /* a reload does not read resp.parameters */
-        parameter_text(&(struct exec){.w = &f->workers[0]}, p, text, sizeof(text));
+        parameter_text(&x, p, text, sizeof(text));
         if (state->configured == NULL || strcmp(state->configured, text) != 0)
             state->configured_ms = clock_wall_ms();
         mem_free(state->configured);
         state->configured = mem_strdup(text);
-        buf_clear(&state->adopted);
-        buf_clear(&state->proposed);
+        value = value_in_force(buf_slice(&state->adopted), state);
+        if (value.data != NULL && shared_parameters_apply(f))
+            (void)parameter_set(&x, p, value, false);
+        buf_clear(&state->adopted); /* the next adoption replaces a value that was set on this node only */
     }
     mutex_unlock(&shared->mutex);
 }
 
-static bool was_set(const struct exec *x, const struct parameter *p)
+bool shared_parameters_cover(struct resp_front *f, const struct parameter *p)
 {
-    for (uint32_t i = 2; i < x->argc; i += 2)
-        if (parameter_find(x->argv[i]) == p)
-            return true;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (strcmp(p->name, names[i]) == 0)
+            return shared_parameters_apply(f) && !primary_reports_replica(f) &&
+                   !partitions_are_standby(f->o.partitions);
     return false;
 }
 
-/* Writes nothing if the command has set no shared parameter. */
-static void put_command(struct exec *x, struct shared_parameters *shared, struct buf *out)
-    REQUIRES(shared->mutex)
+/* The parameter's whole value after those in `values`. False: none of them sets it. */
+static bool new_value(struct resp_front *f, const char *name, struct slice values,
+                      char text[PARAMETER_TEXT_MAX])
 {
+    bool is_set = false;
+
+    parameter_text(&(struct exec){.w = &f->workers[0]}, parameter_find(slice_str(name)), text,
+                   PARAMETER_TEXT_MAX);
+    for (struct reader r = reader_of(values); reader_left(&r) != 0;) {
+        bool sets = slice_eq(reader_lslice(&r), slice_str(name));
+        struct slice value = reader_lslice(&r);
+
+        if (sets && strcmp(name, "client-output-buffer-limit") == 0)
+            buffer_limits_edit_output(value, text,
+                                      PARAMETER_TEXT_MAX); /* a value may name only some classes */
+        else if (sets)
+            snprintf(text, PARAMETER_TEXT_MAX, "%.*s", (int)value.len, (const char *)value.data);
+        is_set |= sets;
+    }
+    return is_set;
+}
+
+void shared_parameters_encode(struct resp_front *f, struct slice values, struct buf *out)
+{
+    struct shared_parameters *shared = f->shared_parameters;
     struct buf pairs = {0}, value = {0};
+    char text[PARAMETER_TEXT_MAX];
 
+    mutex_lock(&shared->mutex);
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        const struct parameter *p = parameter_find(slice_str(names[i]));
-        char text[PARAMETER_TEXT_MAX];
-
-        if (!was_set(x, p))
+        if (!new_value(f, names[i], values, text))
             continue;
-        parameter_text(x, p, text, sizeof(text));
         buf_put_be64(&value, (uint64_t)clock_wall_ms());
         buf_put_lslice(&value, slice_str(text));
         buf_put_lslice(&value, slice_str(shared->of[i].configured));
-        buf_put_lslice(&pairs, slice_str(p->name));
+        buf_put_lslice(&pairs, slice_str(names[i]));
         buf_put_lslice(&pairs, buf_slice(&value));
-        buf_put_lslice(&shared->of[i].proposed, buf_slice(&value));
         buf_fini(&value);
     }
+    mutex_unlock(&shared->mutex);
     if (pairs.len != 0)
         topo_cmd_config_edit(out, SLICE_LIT(SETTING), buf_slice(&pairs), SLICE_NONE);
     buf_fini(&pairs);
 }
 
-static void stored(struct topology_proposal *p)
+static void adopt(struct resp_front *f, const char *name, struct slice stored, struct parameter_state *state,
+                  struct config_change *options)
 {
-    if (p->err != 0)
-        diag_warn("a CONFIG SET may not survive a failover", "err=\"%s\"", topology_answer_text(p->err));
-    topology_proposal_free(p);
-}
-
-/* Takes the command. */
-static void propose(struct exec *x, struct buf command, bool may_block)
-{
-    if (may_block) {
-        struct change *c = change_new(x);
-        struct reply reply = change_reply(x, c);
-
-        reply_ok(&reply);
-        buf_put_lslice(&c->commands, buf_slice(&command));
-        buf_fini(&command);
-        change_start(x, c);
-    } else {
-        struct topology_proposal *p = mem_alloc(sizeof(*p));
-
-        *p = (struct topology_proposal){.command = command, .done = stored};
-        topology_propose(x->w->front->o.topology, p);
-    }
-}
-
-bool shared_parameters_store(struct exec *x, bool may_block)
-{
-    struct resp_front *f = x->w->front;
-    struct shared_parameters *shared = f->shared_parameters;
-    struct buf command = {0};
-
-    if (cluster_on(f) && primary_mode(f) && !primary_reports_replica(f) &&
-        !partitions_are_standby(f->o.partitions)) {
-        mutex_lock(&shared->mutex); /* concurrent changes must commit in the order of `proposed` */
-        put_command(x, shared, &command);
-        if (command.len != 0)
-            propose(x, command, may_block);
-        mutex_unlock(&shared->mutex);
-    }
-    return may_block && (command.len != 0 || replica_event_classes_await(x));
-}
-
-/* Removes the entries of `proposed` up to `value`, or all if it is another node's. Returns whether it was found. */
-static bool forget_proposed(struct buf *proposed, struct slice value)
-{
-    struct reader r = reader_of(buf_slice(proposed));
-    bool found = false;
-
-    while (!found && reader_left(&r) != 0)
-        found = slice_eq(reader_lslice(&r), value);
-    buf_consume(proposed, proposed->len - reader_left(&r));
-    return found;
-}
-
-static void adopt(struct resp_front *f, const char *name, struct slice stored, struct parameter_state *state)
-{
-    struct reader r = reader_of(stored);
-    int64_t set_ms = (int64_t)reader_be64(&r);
-    struct slice value = reader_lslice(&r);
-    struct slice replaced = reader_lslice(&r);
+    /* A standby loses a stored value that its source does not have. */
+    struct slice value = stored.len == 0 ? slice_str(state->configured) : value_in_force(stored, state);
     const char *wrong;
 
-    if (r.bad || state->configured == NULL || slice_eq(stored, buf_slice(&state->adopted)))
+    if (slice_eq(stored, buf_slice(&state->adopted)))
         return;
     buf_clear(&state->adopted);
     buf_put_slice(&state->adopted, stored);
-    if (forget_proposed(&state->proposed, stored))
+    if (value.data == NULL)
         return;
-    if (state->configured_ms > set_ms && !slice_eq(replaced, slice_str(state->configured)))
-        return; /* the configuration has a newer value */
-    wrong = parameter_set(&(struct exec){.w = &f->workers[0]}, parameter_find(slice_str(name)), value, true);
+    wrong = parameter_set_now(f, parameter_find(slice_str(name)), value, options);
     if (wrong != NULL)
         diag_warn("the primary's CONFIG SET cannot be applied", "parameter=%s why=\"%s\"", name, wrong);
     else
@@ -190,17 +173,15 @@ static void adopt(struct resp_front *f, const char *name, struct slice stored, s
                   (const char *)value.data);
 }
 
-void shared_parameters_adopt(struct resp_front *f)
+void shared_parameters_adopt(struct resp_front *f, const struct topology *v, struct config_change *options)
 {
     struct shared_parameters *shared = f->shared_parameters;
-    struct slice pairs;
+    struct slice pairs = topo_config(v, SETTING);
 
-    if (!cluster_on(f) || !primary_mode(f))
+    if (!shared_parameters_apply(f))
         return;
-    mutex_lock(&shared->mutex); /* first, so that no older view is adopted after a newer one */
-    pairs = topo_config(topology_pin(f->o.topology), SETTING);
-    for (size_t i = 0; i < ARRAY_LEN(names) && pairs.len != 0; i++)
-        adopt(f, names[i], topo_pairs_get(pairs, slice_str(names[i])), &shared->of[i]);
-    topology_unpin(f->o.topology);
+    mutex_lock(&shared->mutex);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        adopt(f, names[i], topo_pairs_get(pairs, slice_str(names[i])), &shared->of[i], options);
     mutex_unlock(&shared->mutex);
 }

@@ -7,6 +7,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/modules/modules.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/replica_address.h"
 #include "protocols/resp/replication/role.h"
 #include "protocols/resp/primary/sentinel.h"
 
@@ -30,7 +31,7 @@ struct role_followers role_followers(struct session *s)
     const struct topology *v;
     uint32_t n = 0;
 
-    if (!cluster_on(f) || __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE) == NULL)
+    if (!cluster_on(f) || at_replica_address(s) || __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE) == NULL)
         return all;
     v = topology_view(f->o.topology);
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
@@ -50,27 +51,30 @@ struct role_followers role_followers(struct session *s)
         const struct topo_node *node = topo_node_find(v, all.list[i].node);
 
         if (node != NULL &&
-            cluster_node_address(s, node, all.list[i].host, sizeof(all.list[i].host), &all.list[i].port))
+            replica_node_address(s, node, all.list[i].host, sizeof(all.list[i].host), &all.list[i].port))
             all.list[n++] = all.list[i];
     }
     all.count = n;
     return all;
 }
 
-int64_t role_offset(const struct resp_front *f)
+int64_t role_offset(const struct session *s)
 {
+    const struct resp_front *f = s->w->front;
     int64_t offset = 0;
 
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
         struct partition_info info;
 
-        if (partition_role_for_reads(partitions_get(f->o.partitions, i)) != PARTITION_LEADER &&
-            !primary_mode(f))
+        if (at_replica_address(s)
+                ? !replica_covers(s, i)
+                : partition_role_for_reads(partitions_get(f->o.partitions, i)) != PARTITION_LEADER &&
+                      !primary_mode(f))
             continue;
         partition_info(partitions_get(f->o.partitions, i), &info);
         offset += info.log_end;
     }
-    return offset;
+    return cluster_has_slots(f) ? MAX_OF(offset, INT64_C(1)) : offset; /* Lettuce ignores a replica at 0 */
 }
 
 /* A replica's view of its primary. */
@@ -80,16 +84,23 @@ struct upstream {
     bool is_up;
 };
 
+bool role_is_replica(const struct session *s)
+{
+    return at_replica_address(s) || primary_reports_replica(s->w->front);
+}
+
 static struct upstream upstream_of(struct session *s)
 {
     const struct resp_front *f = s->w->front;
-    const struct topo_node *node = topo_node_find(topology_view(f->o.topology), primary_node(f));
+    uint32_t master = at_replica_address(s)    ? replica_own_master(s)
+                      : primary_is_follower(f) ? primary_node(f)
+                                               : 0;
+    const struct topo_node *node = topo_node_find(topology_view(f->o.topology), master);
     struct upstream up;
 
-    if (node == NULL || !primary_is_follower(f) ||
-        !cluster_node_address(s, node, up.host, sizeof(up.host), &up.port))
+    if (node == NULL || !cluster_node_address(s, node, up.host, sizeof(up.host), &up.port))
         return (struct upstream){.host = "?"};
-    up.is_up = primary_link_is_up(f);
+    up.is_up = at_replica_address(s) ? partitions_lease_ok(f->o.partitions) : primary_link_is_up(f);
     return up;
 }
 
@@ -98,12 +109,12 @@ void role_describe(struct session *s, struct buf *out)
     struct upstream up;
     long long offset;
 
-    if (!primary_reports_replica(s->w->front)) {
+    if (!role_is_replica(s)) {
         buf_put_str(out, "role:master\r\n");
         return;
     }
     up = upstream_of(s);
-    offset = role_offset(s->w->front);
+    offset = role_offset(s);
     buf_printf(out,
                "role:slave\r\nmaster_host:%s\r\nmaster_port:%u\r\nmaster_link_status:%s\r\n"
                "master_last_io_seconds_ago:%d\r\nmaster_sync_in_progress:%d\r\n"
@@ -125,7 +136,7 @@ static void reply_replica_role(struct exec *x)
     reply_bulk_str(&x->r, up.host);
     reply_int(&x->r, up.port);
     reply_bulk_str(&x->r, up.is_up ? "connected" : "connect");
-    reply_int(&x->r, up.is_up ? role_offset(x->w->front) : -1);
+    reply_int(&x->r, up.is_up ? role_offset(x->s) : -1);
 }
 
 static void reply_master_role(struct exec *x)
@@ -134,7 +145,7 @@ static void reply_master_role(struct exec *x)
 
     reply_array(&x->r, 3);
     reply_bulk_str(&x->r, "master");
-    reply_int(&x->r, role_offset(x->w->front));
+    reply_int(&x->r, role_offset(x->s));
     reply_array(&x->r, all.count);
     for (uint32_t i = 0; i < all.count; i++) {
         reply_array(&x->r, 3);
@@ -149,7 +160,7 @@ void cmd_role(struct exec *x)
 {
     if (x->s->sentinel_port)
         sentinel_reply_role(x);
-    else if (primary_reports_replica(x->w->front))
+    else if (role_is_replica(x->s))
         reply_replica_role(x);
     else
         reply_master_role(x);

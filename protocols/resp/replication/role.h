@@ -17,8 +17,10 @@ struct role_followers {
     uint32_t count;
 };
 struct role_followers role_followers(struct session *s);
-/* The sum of the end offsets of the main logs led here. */
-int64_t role_offset(const struct resp_front *f);
+/* The sum of the end offsets of the main logs that the client's address serves. */
+int64_t role_offset(const struct session *s);
+/* What ROLE, INFO and HELLO report to this client. */
+bool role_is_replica(const struct session *s);
 /* The `role` line of INFO and, on a replica, the lines about its primary. */
 void role_describe(struct session *s, struct buf *out);
 

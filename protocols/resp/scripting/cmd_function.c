@@ -80,7 +80,7 @@ void cmd_function_load(struct exec *x)
     }
     /* Applications reload their libraries at each start. With a lease, the view has every acknowledged
      * change. */
-    if (same && partitions_lease_ok(x->w->front->o.partitions)) {
+    if (same && partitions_view_is_current(x->w->front->o.partitions)) {
         reply_bulk(&x->r, name);
         return;
     }
@@ -95,21 +95,12 @@ refused:
     buf_fini(&why);
 }
 
-/* Without a lease, the view may lack libraries. Returns true after writing an error. */
-static bool refuse_stale_view(struct exec *x)
-{
-    if (partitions_lease_ok(x->w->front->o.partitions))
-        return false;
-    reply_errorf(&x->r, "ERR %s", topology_answer_text(ERR_NO_LEADER));
-    return true;
-}
-
 void cmd_function_delete(struct exec *x)
 {
     struct topo_library l;
 
     if (!topo_library_find(functions_view(x->w), x->argv[2], &l) && !may_be_repeated(x)) {
-        if (!refuse_stale_view(x))
+        if (exec_view_is_current(x))
             reply_error(&x->r, "ERR Library not found");
         return;
     }
@@ -128,7 +119,7 @@ void cmd_function_flush(struct exec *x)
         reply_error(&x->r, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
         return;
     }
-    if (refuse_stale_view(x))
+    if (!exec_view_is_current(x))
         return;
     if (topo_library_after(functions_view(x->w), SLICE_NONE, &first))
         propose(x, library_change_flush(x->w), SLICE_NONE);
@@ -205,6 +196,8 @@ void cmd_function_list(struct exec *x)
     struct listing listing = {.x = x};
     size_t at;
 
+    if (!exec_view_is_current(x))
+        return;
     for (uint32_t i = 2; i < x->argc; i++) {
         if (!listing.with_code && exec_arg_is(x, i, "withcode")) {
             listing.with_code = true;
@@ -260,6 +253,8 @@ void cmd_function_dump(struct exec *x)
 {
     struct buf b = {0};
 
+    if (!exec_view_is_current(x))
+        return;
     functions_dump(x->w, &b);
     rdb_payload_end(&b, 0);
     reply_bulk(&x->r, buf_slice(&b));
@@ -350,7 +345,8 @@ void cmd_fcall(struct exec *x)
         return;
     }
     if (f == NULL) {
-        reply_error(&x->r, "ERR Function not found");
+        if (exec_view_is_current(x))
+            reply_error(&x->r, "ERR Function not found");
         return;
     }
     if (!slice_to_i64(x->argv[2], &keys)) {

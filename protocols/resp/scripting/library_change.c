@@ -274,7 +274,7 @@ static struct library_change *source_new(struct resp_worker *w, enum library_pol
 {
     struct library_change *c = mem_zalloc(sizeof(*c));
 
-    c->source = (struct change_source){next_command, command_applied, source_free};
+    c->source = (struct change_source){.next = next_command, .applied = command_applied, .free = source_free};
     c->w = w;
     c->policy = policy;
     c->version = topo_indexed_totals(functions_view(w)).version;

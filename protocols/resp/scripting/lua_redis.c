@@ -194,7 +194,8 @@ static const char *refuse(struct lua_vm *h, struct exec *x, struct outbox_scope 
         return why;
     if ((c->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && h->readonly)
         return "Write commands are not allowed from read-only scripts.";
-    if ((c->flags & (CMD_WRITE | CMD_OUTBOX)) && x->guards_count != 0 && x->guards->stale) {
+    if ((c->flags & (CMD_WRITE | CMD_OUTBOX)) &&
+        (x->s->replica_port || (x->guards_count != 0 && x->guards->stale))) {
         x->s->got_readonly = true;
         return "-" PRIMARY_READONLY_ERROR;
     }

@@ -1,77 +1,96 @@
 #include "protocols/resp/scripting/script_watchdog.h"
 
+#include <errno.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "base/clock.h"
 #include "base/diag.h"
 #include "base/futex_lock.h"
 #include "base/mem.h"
-#include "base/service_thread.h"
 #include "base/thread.h"
 #include "io/blocking.h"
 #include "metrics/metrics.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/scripting/lua_sandbox.h"
 
-enum { TICK_MS = 1, IDLE_TICKS = 5 };
+enum {
+    TIMEOUT_NS = 2000000,
+    RESTART_NS = TIMEOUT_NS / 2, /* a release restarts a timer of this age */
+    SERVE_MS = 1,                /* how often the script's time limits are checked after a takeover */
+};
 
 struct script_watchdog {
     struct futex_lock worker;     /* held by the thread that acts as the worker */
     bool released;                /* used only by the script's thread */
     bool wanted;                  /* atomic: the script's thread waits for the worker */
-    bool asleep;                  /* atomic: the watchdog needs a wakeup */
-    unsigned idle_ticks;          /* of the watchdog thread */
-    uint64_t releases;            /* atomic: shows that scripts make progress */
+    bool stopping;                /* atomic */
+    int timer;                    /* an owned timerfd; -1: there is no thread */
+    uint64_t restarted_ticks;     /* used only by the script's thread */
     struct lua_vm *home;          /* borrowed: its owner */
     struct metrics_slot *metrics; /* borrowed: the worker's */
-    struct service_thread thread;
+    pthread_t thread;
 };
 
-/* False: the worker is not released. */
-static bool serve(struct script_watchdog *d)
+static void serve_if_released(struct script_watchdog *d)
 {
     if (!futex_lock_try(&d->worker))
-        return false;
+        return;
     while (!__atomic_load_n(&d->wanted, __ATOMIC_ACQUIRE))
-        busy_serve(d->home, TICK_MS);
+        busy_serve(d->home, SERVE_MS);
     futex_lock_release(&d->worker);
-    return true;
 }
 
-static uint64_t tick(void *arg)
+static void *run(void *arg)
 {
     struct script_watchdog *d = arg;
-    uint64_t releases = __atomic_load_n(&d->releases, __ATOMIC_RELAXED);
 
     worker_set_current(d->home->w->worker);
     metrics_here = d->metrics;
-    thread_sleep_ms(TICK_MS);
-    if (releases != __atomic_load_n(&d->releases, __ATOMIC_RELAXED) || serve(d)) {
-        d->idle_ticks = 0;
-    } else if (++d->idle_ticks >= IDLE_TICKS) {
-        /* A script releases the worker and then reads `asleep`; this does the reverse, so one sees
-         * the other. */
-        __atomic_store_n(&d->asleep, true, __ATOMIC_SEQ_CST);
-        if (__atomic_load_n(&d->worker.word, __ATOMIC_SEQ_CST) != 0)
-            return SERVICE_IDLE;
+    while (!__atomic_load_n(&d->stopping, __ATOMIC_SEQ_CST)) {
+        uint64_t expirations;
+
+        if (read(d->timer, &expirations, sizeof(expirations)) > 0)
+            serve_if_released(d);
+        else
+            CHECK(errno == EINTR);
     }
-    return SERVICE_AGAIN;
+    return NULL;
+}
+
+static bool start_thread(struct script_watchdog *d)
+{
+    d->timer = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC);
+    if (d->timer >= 0 && thread_start(&d->thread, "script-watchdog", run, d) == 0)
+        return true;
+    if (d->timer >= 0)
+        close(d->timer);
+    d->timer = -1;
+    DIAG_EVERY(DIAG_WARN, "cannot start a thread: long Lua library calls will stall a worker", "worker=%u",
+               worker_index(d->home->w->worker));
+    return false;
+}
+
+static void set_timer(const struct script_watchdog *d, long ns)
+{
+    CHECK(timerfd_settime(d->timer, 0, &(struct itimerspec){.it_value.tv_nsec = ns}, NULL) == 0);
 }
 
 static struct script_watchdog *watchdog_new(struct lua_vm *h) NO_THREAD_SAFETY_ANALYSIS
 {
     struct script_watchdog *d = mem_zalloc(sizeof(*d));
 
+    d->timer = -1;
     d->home = h;
     d->metrics = metrics_here;
     futex_lock_take(&d->worker);
-    service_thread_init(&d->thread, "script-watchdog", tick, d);
-    if (!service_thread_wake(&d->thread))
-        DIAG_EVERY(DIAG_WARN, "cannot start a thread: long Lua library calls will stall a worker",
-                   "worker=%u", worker_index(h->w->worker));
     return d;
 }
 
 void script_release_worker(struct lua_vm *h) NO_THREAD_SAFETY_ANALYSIS
 {
     struct script_watchdog *d = h->watchdog;
+    uint64_t now;
 
     if (GM_UNLIKELY(h->debugger != NULL))
         return; /* it uses the connection at any line, and may have forked */
@@ -80,12 +99,15 @@ void script_release_worker(struct lua_vm *h) NO_THREAD_SAFETY_ANALYSIS
     if (d->released)
         return;
     d->released = true;
-    __atomic_store_n(&d->releases, d->releases + 1, __ATOMIC_RELAXED);
     futex_lock_release(&d->worker);
-    if (GM_UNLIKELY(__atomic_load_n(&d->asleep, __ATOMIC_SEQ_CST))) {
-        __atomic_store_n(&d->asleep, false, __ATOMIC_SEQ_CST);
-        (void)service_thread_wake(&d->thread);
-    }
+    /* The clock is read after the release, so that an expiration always follows the release. The difference is
+     * unsigned, so a counter that steps back also restarts the timer. */
+    now = clock_ticks();
+    if (GM_LIKELY((double)(now - d->restarted_ticks) * clock_ns_per_tick < RESTART_NS))
+        return;
+    d->restarted_ticks = now;
+    if (d->timer >= 0 || start_thread(d))
+        set_timer(d, TIMEOUT_NS);
 }
 
 void script_acquire_worker(struct lua_vm *h) NO_THREAD_SAFETY_ANALYSIS
@@ -107,6 +129,11 @@ void script_watchdog_free(struct script_watchdog *d)
 {
     if (d == NULL)
         return;
-    service_thread_fini(&d->thread);
+    if (d->timer >= 0) {
+        __atomic_store_n(&d->stopping, true, __ATOMIC_SEQ_CST);
+        set_timer(d, 1);
+        CHECK(pthread_join(d->thread, NULL) == 0);
+        close(d->timer);
+    }
     mem_free(d);
 }

@@ -2,8 +2,9 @@
  * that backtracks, a sort, the garbage collector), where Lua calls no hook.
  *
  * The script's thread releases the worker whenever it runs Lua code, and acquires it before it touches
- * anything but its interpreter. When the worker stays released for a millisecond, the watchdog acquires it
- * and serves its connections until the script asks for it again. It sleeps while no scripts run.
+ * anything but its interpreter. The watchdog sleeps on a timer of 2 ms, which releases restart at most once
+ * per millisecond. If the timer expires while the worker is released, the watchdog acquires the worker and
+ * serves its connections until the script asks for it again.
  *
  * All functions are for the worker's own thread. */
 #ifndef GM_RESP_SCRIPTING_SCRIPT_WATCHDOG_H

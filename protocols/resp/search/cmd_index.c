@@ -31,11 +31,11 @@ static enum change_step next_command(struct change_source *source, struct buf *o
     if (!e->is_done)
         e->build(e, topology_view(e->change->w->front->o.topology), out);
     if (search_failed(&e->error)) {
-        bool is_current = partitions_lease_ok(e->change->w->front->o.partitions);
+        bool is_current = partitions_view_is_current(e->change->w->front->o.partitions);
 
         buf_clear(&e->change->answer);
         reply_error(&(struct reply){.out = &e->change->answer},
-                    is_current ? e->error.text : FT_VIEW_OUTDATED);
+                    is_current ? e->error.text : REPLY_VIEW_OUTDATED);
     }
     return out->len != 0 ? CHANGE_PROPOSE : CHANGE_DONE;
 }
@@ -60,7 +60,7 @@ static struct edit *edit_new(struct exec *x, edit_fn *build, const struct search
 {
     struct edit *e = mem_alloc(sizeof(*e));
 
-    *e = (struct edit){.source = {next_command, command_applied, edit_free},
+    *e = (struct edit){.source = {.next = next_command, .applied = command_applied, .free = edit_free},
                        .change = change_new(x),
                        .build = build,
                        .id = of->id};
@@ -251,7 +251,7 @@ void cmd_ft_aliasdel(struct exec *x)
 
     if (v != NULL && search_alias_find(v, x->argv[1], &d))
         start_alias(x, d.name, build_alias_deletion, 0);
-    else if (v != NULL)
+    else if (v != NULL && exec_view_is_current(x))
         reply_error(&x->r, "Alias does not exist");
 }
 

@@ -181,7 +181,7 @@ void cmd_ft_list(struct exec *x)
     struct buf all = {0}, visible = {0};
     size_t count = 0;
 
-    if (v == NULL || !ft_view_is_current(x))
+    if (v == NULL || !exec_view_is_current(x))
         return;
     (void)search_list_indexes(v, &all);
     for (struct reader names = reader_of(buf_slice(&all)); reader_left(&names) != 0;) {

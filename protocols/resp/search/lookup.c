@@ -3,14 +3,6 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/search/private.h"
 
-bool ft_view_is_current(struct exec *x)
-{
-    if (partitions_lease_ok(x->w->front->o.partitions))
-        return true;
-    reply_error(&x->r, FT_VIEW_OUTDATED);
-    return false;
-}
-
 const struct topology *ft_view(struct exec *x)
 {
     const struct resp_options *o = &x->w->front->o;
@@ -18,7 +10,7 @@ const struct topology *ft_view(struct exec *x)
     if (o->search == NULL)
         reply_error(&x->r, "ERR this server has no search indexes");
     else if (topology_view(o->topology)->total_partitions == 0) /* no topology has arrived yet */
-        reply_error(&x->r, FT_VIEW_OUTDATED);
+        reply_error(&x->r, REPLY_VIEW_OUTDATED);
     else
         return topology_view(o->topology);
     return NULL;
@@ -49,7 +41,7 @@ struct catalog_entry *ft_open(struct exec *x, struct slice name, uint32_t operat
         return NULL;
     if (search_definition_resolve(v, name, &d))
         e = search_service_find(x->w->front->o.search, d.name);
-    if (e == NULL && ft_view_is_current(x))
+    if (e == NULL && exec_view_is_current(x))
         reply_errorf(&x->r, SEARCH_NO_INDEX, SEARCH_QUOTE(name));
     else if (e != NULL && ft_authorize(x, e->schema, operations))
         return e;

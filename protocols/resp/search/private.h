@@ -8,13 +8,9 @@
 #include "protocols/resp/search/search.h"
 #include "search/result.h"
 
-#define FT_VIEW_OUTDATED "CLUSTERDOWN this node may not know all indexes yet"
-
 /* ---- lookup.c. Those that fail have written an error. ---- */
 
 const struct topology *ft_view(struct exec *x); /* NULL: this node cannot search */
-/* Whether the node may report an index as missing. Without a lease, as after a restart, its topology may be old. */
-bool ft_view_is_current(struct exec *x);
 /* Whether the user may perform MAY_… operations on all keys that the index can have. Writes no error. */
 bool ft_may_use(const struct exec *x, const struct search_schema *s, uint32_t operations);
 bool ft_authorize(struct exec *x, const struct search_schema *s, uint32_t operations);

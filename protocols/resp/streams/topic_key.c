@@ -7,6 +7,7 @@
 #include "protocols/resp/streams/topic_key_private.h"
 #include "protocols/resp/streams/topic_key_hooks.h"
 #include "protocols/resp/transaction.h"
+#include "stream/remote.h"
 
 enum { USES_KEPT = 16 };
 
@@ -349,12 +350,14 @@ static bool needs_last_id(const struct exec *x)
     return false;
 }
 
-/* Waits until a new leader knows its high watermark, and until the client can read its own writes. */
+/* Waits until a new leader knows its end and high watermark, and until the client can read its own writes. */
 static bool is_readable(struct exec *x, const struct topic_use *u)
 {
     struct log *l = stream_log(u->stream);
     int64_t hw = log_hw(l);
 
+    if (stream_is_behind_remote(u->stream))
+        return topic_key_fail(x, ERR_BUSY);
     if (!log_replicated(l) || hw >= log_end(l))
         return true;
     if (log_epoch_at(l, hw) < log_epoch(l))

@@ -43,6 +43,21 @@ static bool prepare_trim(struct exec *x, struct topic_use *u, const struct kv_st
     return true;
 }
 
+/* MAXLEN finds the first entry to keep by subtracting offsets. If these are uneven, XTRIM fails, and XADD trims
+ * nothing until enough entries have followed. False: as for prepare_trim. */
+static bool check_offsets(struct exec *x, struct topic_use *u, const struct kv_stream_trim *how)
+{
+    int64_t to = stream_last_stable(u->stream) - (int64_t)how->length;
+
+    if (how->by == KV_TRIM_ID || how->length == 0 || to <= stream_start(u->stream))
+        return true;
+    if (stream_entry_offsets(u->stream, to) == OFFSETS_UNEXAMINED &&
+        !topic_use_fetch(x, u, &(struct entries_query){.kind = ENTRIES_EXAMINE, .from.seq = (uint64_t)to}))
+        return false;
+    return stream_entry_offsets(u->stream, to) != OFFSETS_UNEVEN ||
+           topic_key_refuse(x, x->argv[1], "MAXLEN together with Kafka transactions or offset gaps");
+}
+
 /* A log's start offset is not in any batch. The next sync round stores it, so wait as for one more record. */
 static void hold_for_start(struct exec *x, struct log *l)
 {
@@ -57,6 +72,8 @@ static int trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim
     int err;
 
     *ret_count = to <= start || (how->approx && to - start < TRIM_MIN) ? 0 : to - start;
+    if (how->by != KV_TRIM_ID && how->length != 0 && stream_entry_offsets(u->stream, to) != OFFSETS_EVEN)
+        *ret_count = 0;
     if (how->limit != 0)
         *ret_count = MIN_OF(*ret_count, (int64_t)how->limit);
     if (*ret_count == 0)
@@ -73,7 +90,7 @@ void topic_key_trim(struct exec *x, const struct kv_stream_trim *how)
     int64_t trimmed;
     int err;
 
-    if (!prepare_trim(x, u, how))
+    if (!prepare_trim(x, u, how) || !check_offsets(x, u, how))
         return;
     err = trim(x, u, how, &trimmed);
     if (err != 0)

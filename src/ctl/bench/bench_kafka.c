@@ -47,7 +47,7 @@ static bool create_topic(struct bench *b, struct wire *link)
     struct kin in;
     int16_t code;
 
-    link_put_create(link_begin(&r, &link->out, &link_create_topics), b->name, b->clients, settings,
+    link_put_create(link_begin(&r, &link->out, &link_create_topics), b->name, b->clients, -1, settings,
                     ARRAY_LEN(settings), b->options.timeout_ms);
     if (!round_trip(b, link, &r, &in))
         return false;

@@ -7,8 +7,11 @@ static void print_blocked(void)
 
 bool amqp_link_open(struct amqp_link *l, const struct amqp_endpoint *server, const char *vhost)
 {
-    struct amqp_link_login login = {
-        .user = server->user, .password = server->password, .vhost = vhost, .product = "gomsgctl"};
+    struct amqp_link_login login = {.user = server->user,
+                                    .password = server->password,
+                                    .vhost = vhost,
+                                    .product = "gomsgctl",
+                                    .keep_head = true};
 
     amqp_link_close(l);
     l->code = 0;

@@ -174,14 +174,14 @@ int link_log_in(struct wire *w, const struct link_login *login)
 
 /* ---- request and response fields ---- */
 
-void link_put_create(struct kout *o, const char *topic, int32_t partitions,
+void link_put_create(struct kout *o, const char *topic, int32_t partitions, int16_t replicas,
                      const struct link_setting *settings, size_t count, int32_t timeout_ms)
 {
     kout_array(o, "Topics");
     kout_item(o);
     kout_str(o, "Name", topic);
     kout_i32(o, "NumPartitions", partitions);
-    kout_i16(o, "ReplicationFactor", -1);
+    kout_i16(o, "ReplicationFactor", replicas);
     kout_array(o, "Assignments");
     kout_array_end(o);
     kout_array(o, "Configs");
@@ -202,9 +202,11 @@ void link_put_metadata(struct kout *o, const char *topic)
         kout_array_null(o, "Topics");
     } else {
         kout_array(o, "Topics");
-        kout_item(o);
-        kout_uuid(o, "TopicId", NULL);
-        kout_str(o, "Name", topic);
+        if (topic[0] != '\0') {
+            kout_item(o);
+            kout_uuid(o, "TopicId", NULL);
+            kout_str(o, "Name", topic);
+        }
         kout_array_end(o);
     }
     kout_bool(o, "AllowAutoTopicCreation", false);

@@ -53,9 +53,10 @@ int link_log_in(struct wire *w, const struct link_login *login);
 struct link_setting {
     const char *name, *value;
 };
-void link_put_create(struct kout *o, const char *topic, int32_t partitions,
+/* `replicas` may be -1 for the default. */
+void link_put_create(struct kout *o, const char *topic, int32_t partitions, int16_t replicas,
                      const struct link_setting *settings, size_t count, int32_t timeout_ms);
-void link_put_metadata(struct kout *o, const char *topic); /* NULL: all topics */
+void link_put_metadata(struct kout *o, const char *topic); /* NULL: all topics; empty: none */
 /* Reads a broker address from the next fields, Host and Port. */
 void link_read_address(struct kin *in, char ret[KAFKA_ADDRESS_MAX]);
 

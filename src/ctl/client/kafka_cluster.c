@@ -73,13 +73,20 @@ void side_recovered(struct side *s)
     s->error_since_us = 0;
 }
 
-bool side_retry(struct side *s)
+static bool wait_for_retry(struct side *s)
 {
     if (s->code != EXIT_DONE)
         return false;
     if (s->error_since_us != 0 && clock_mono_us() - s->error_since_us > (uint64_t)s->retry_limit_ms * 1000)
         return give_up(s, EXIT_UNREACHABLE);
     (void)poll(NULL, 0, RETRY_MS);
+    return true;
+}
+
+bool side_retry(struct side *s)
+{
+    if (!wait_for_retry(s))
+        return false;
     (void)side_refresh(s);
     return s->code == EXIT_DONE;
 }
@@ -364,17 +371,39 @@ static bool agree_on_versions(struct side *s)
     return recent || side_fail(s, "not a broker of Kafka 2.4 or later");
 }
 
+/* A GoMsg node that reaches no majority lists the brokers, but closes the connection when it is asked for all
+ * topics. Tries the other brokers then. */
+static bool first_refresh(struct side *s)
+{
+    struct link_request r;
+    struct kin in;
+
+    if (side_refresh(s))
+        return true;
+    if (s->code != EXIT_DONE)
+        return false;
+    link_put_metadata(side_begin(s, &r, s->metadata), "");
+    link_end(&r);
+    if (!round_trip_any(s, &r, &in) || !read_metadata(s, &in))
+        return false;
+    while (!side_refresh(s))
+        if (!wait_for_retry(s))
+            return false;
+    side_recovered(s);
+    return true;
+}
+
 bool side_open(struct side *s, bool (*log_in)(void *arg), void *arg)
 {
     s->topic_index = json_object();
     s->metadata = &link_metadata;
     if (agree_on_versions(s)) {
-        if (side_refresh(s))
+        if (first_refresh(s))
             return true;
         /* A broker answers ApiVersions, and then closes the connection of a client that must log in. */
         if (log_in != NULL && s->code == EXIT_DONE && s->login.user == NULL && log_in(arg)) {
             side_recovered(s);
-            if (side_refresh(s))
+            if (first_refresh(s))
                 return true;
         }
     }

@@ -34,6 +34,18 @@ static int by_producer(const void *a, const void *b)
     return x->first < y->first ? -1 : x->first > y->first;
 }
 
+void cursor_add_aborted(struct cursor *c, int64_t producer, int64_t first)
+{
+    buf_put(&c->aborted, &(struct aborted){.producer = producer, .first = first}, sizeof(struct aborted));
+}
+
+void cursor_set_batches(struct cursor *c, struct slice batches)
+{
+    if (c->aborted.len != 0)
+        qsort(c->aborted.data, c->aborted.len / sizeof(struct aborted), sizeof(struct aborted), by_producer);
+    buf_put_slice(&c->fetched, batches);
+}
+
 /* The aborted transaction that the open batch belongs to, or NULL. */
 static struct aborted *aborted_of(const struct cursor *c)
 {
@@ -167,14 +179,11 @@ static bool on_fetched(struct side *s, struct kin *in, struct side_part *p, int1
         return c->out_of_range || side_check_part(s, p, code);
     (void)kin_array(in, "AbortedTransactions");
     while (kin_item(in)) {
-        struct aborted a = {.producer = kin_i64(in, "ProducerId", -1)};
+        int64_t producer = kin_i64(in, "ProducerId", -1);
 
-        a.first = kin_i64(in, "FirstOffset", 0);
-        buf_put(&c->aborted, &a, sizeof(a));
+        cursor_add_aborted(c, producer, kin_i64(in, "FirstOffset", 0));
     }
-    if (c->aborted.len != 0)
-        qsort(c->aborted.data, c->aborted.len / sizeof(struct aborted), sizeof(struct aborted), by_producer);
-    buf_put_slice(&c->fetched, kin_bytes(in, "Records"));
+    cursor_set_batches(c, kin_bytes(in, "Records"));
     return true;
 }
 

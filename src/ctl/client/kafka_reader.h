@@ -23,6 +23,9 @@ struct cursor {             /* zero-initialise and set the first three fields */
 
 /* Moves to `offset` and frees the fetched data. */
 void cursor_seek(struct cursor *c, int64_t offset);
+/* In place of a fetch, after cursor_seek: first add the aborted transactions that reach into the batches. */
+void cursor_add_aborted(struct cursor *c, int64_t producer, int64_t first);
+void cursor_set_batches(struct cursor *c, struct slice batches);
 /* Returns the next fetched record, valid until cursor_consume. Returns NULL if there is none or after a fatal
  * error. */
 const struct record *cursor_peek(struct side *s, struct cursor *c);

@@ -221,8 +221,7 @@ void kafka_authorizer_convert(struct conversion *c)
         conversion_set(c, super_users, "kafka.super_users", super_users->value);
     if (known && allows)
         report_cluster_alter(c);
-    else
-        conversion_set(c, authorizer, "kafka.allow_everyone_if_no_acl_found", "false");
+    conversion_set(c, authorizer, "kafka.allow_everyone_if_no_acl_found", known && allows ? "true" : "false");
     if (known)
         conversion_report(c, SEVERITY_NOTICE, authorizer,
                           "ACLs are stored in Kafka's metadata; copy them with gomsgctl import kafka");

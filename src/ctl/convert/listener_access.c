@@ -109,6 +109,13 @@ static void close_listeners(struct conversion *c, enum origin o, const json_t *c
                                            finding_field(cause, "setting")));
 }
 
+static bool declares_users(const struct conversion *c)
+{
+    return json_object_size(c->redis_users) + json_object_size(c->kafka_users) +
+               json_array_size(c->rabbitmq_users) >
+           0;
+}
+
 static void separate(struct conversion *c, enum origin o)
 {
     for (char **protocol = conversion_split(c, servers[o].protocols, " "); *protocol != NULL; protocol++) {
@@ -116,6 +123,8 @@ static void separate(struct conversion *c, enum origin o)
         /* A trusted local client can manage users and topics. On AMQP it only gets to log in as guest. */
         if (!c->uses[o] || (conversion_has_several_servers(c) && strcmp(*protocol, "amqp") != 0))
             listener_access_set(c, *protocol, "trust_loopback", "false");
+        else if (declares_users(c)) /* their passwords closed nothing else on the former server */
+            set_default(c, *protocol, "trust_loopback", "true");
         if (json_object_get(c->options, "security.token_audience") != NULL)
             set_default(c, *protocol, "tokens", "false");
     }

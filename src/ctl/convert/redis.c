@@ -212,8 +212,21 @@ static void convert_storage(struct conversion *c)
     conversion_note_data_dir(c, ORIGIN_REDIS);
 }
 
+/* Only the clients of a Redis Cluster follow redirects. The Sentinel port needs no login, so it opens only in
+ * place of a Sentinel. A container is converted at each start, when a new mode would move its keys. */
+static void choose_mode(struct conversion *c)
+{
+    if (c->in_container || text_matches(setting_peek(c, ORIGIN_REDIS, "cluster-enabled", "no"), "yes") ||
+        setting_peek(c, ORIGIN_REDIS, "nodes", NULL) != NULL)
+        return;
+    conversion_set(c, NULL, "resp.mode", "primary");
+    if (setting_peek(c, ORIGIN_REDIS, "sentinel", NULL) == NULL)
+        conversion_set(c, NULL, "resp.sentinel_port", "0");
+}
+
 void redis_conf_convert(struct conversion *c)
 {
+    choose_mode(c);
     convert_listeners(c);
     convert_access(c);
     convert_storage(c);

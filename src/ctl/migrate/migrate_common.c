@@ -6,6 +6,8 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/mem.h"
+#include "ctl/client/admin_client.h"
 
 enum { SHARED_FLAGS = 10, OWN_FLAGS_MAX = 8, BURST_US = 100000, DELAY_MS_MAX = 60000 };
 
@@ -43,6 +45,21 @@ bool transfer_parse(struct transfer *t, const struct ctl_line *l, const struct v
         return true;
     fprintf(stderr, "gomsgctl: --peer-user requires a password in $" TRANSFER_PASSWORD "\n");
     return false;
+}
+
+char *transfer_own_address(const struct ctl_options *o, const char *protocol, int *ret_code)
+{
+    char *listener = mem_printf("%s%s", protocol, o->tls ? "_tls" : "");
+    json_t *status = client_status(o, ret_code);
+    char *address = client_listener(status, listener, o);
+
+    if (status != NULL && address == NULL) {
+        fprintf(stderr, "gomsgctl: the node has no listener for %s; specify one with --address\n", listener);
+        *ret_code = EXIT_REFUSED;
+    }
+    json_decref(status);
+    mem_free(listener);
+    return address;
 }
 
 /* ---- the throttle ---- */

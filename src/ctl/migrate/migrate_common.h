@@ -27,6 +27,10 @@ struct transfer {            /* zero-initialised */
 bool transfer_parse(struct transfer *t, const struct ctl_line *l, const struct verb *v,
                     const struct flag *own);
 
+/* Returns the address (owned) of the node's listener for "kafka" or "amqp", or prints an error and returns
+ * NULL. */
+char *transfer_own_address(const struct ctl_options *o, const char *protocol, int *ret_code);
+
 /* Charges `bytes` against the rate limit. */
 void transfer_count(struct transfer *t, uint64_t bytes);
 /* Charges `bytes` and sleeps until the rate limit allows more. */

@@ -137,14 +137,17 @@ bool import_account_open(struct import_account *a, const struct ctl_options *o, 
     rand_secure(secret, sizeof(secret));
     snprintf(a->name, sizeof(a->name), IMPORT_ACCOUNT_PREFIX "%08" PRIx32, fnv1a32(run, strlen(run)));
     snprintf(a->password, sizeof(a->password), "%016" PRIx64 "%016" PRIx64, secret[0], secret[1]);
-    a->administers = target_do(o, add, true);
-    add[4] = NULL;
-    a->exists = a->administers || target_do(o, add, false);
+    a->exists = target_do(o, add, false);
     if (!a->exists)
         fprintf(stderr,
-                "gomsgctl: the import needs a temporary user at the target: run it with -d on a node's "
-                "machine, or with -u as an administrator\n");
+                "gomsgctl: the import needs a temporary administrator at the target: run it with -d on a "
+                "node's machine, or with -u as an administrator\n");
     return a->exists;
+}
+
+bool import_loses_access_to_passwords(const struct ctl_options *o)
+{
+    return o->user == NULL && target_option_contains(o, "security.trust_loopback", "auto");
 }
 
 void import_account_close(struct import_account *a, const struct ctl_options *o)

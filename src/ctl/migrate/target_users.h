@@ -3,9 +3,8 @@
 #ifndef GM_CTL_MIGRATE_TARGET_USERS_H
 #define GM_CTL_MIGRATE_TARGET_USERS_H
 
+#include "cluster/topology/acl/passwords.h"
 #include "ctl/migrate/access_report.h"
-
-#define IMPORT_ACCOUNT_PREFIX "gomsg-import-"
 
 /* Sends the GOMSG subcommand whose words end with NULL. Otherwise as client_ask_json. */
 json_t *target_ask(const struct ctl_options *o, const char *const *words, bool quiet);
@@ -35,12 +34,14 @@ bool target_user_has_password(const struct ctl_options *o, const char *name);
 
 struct import_account { /* zero-initialised */
     char name[32], password[48];
-    bool exists, administers;
+    bool exists;
 };
 
-/* Creates the account with a random password, as an administrator if the caller may. The name depends only on
+/* Creates the account with a random password and the tag administrator. The name depends only on
  * `run`, so that the same command takes over the account of a killed run. Prints the error on failure. */
 bool import_account_open(struct import_account *a, const struct ctl_options *o, const char *run);
+/* Whether the target requires a login of local clients once a user has a password, and the caller has none. */
+bool import_loses_access_to_passwords(const struct ctl_options *o);
 void import_account_close(struct import_account *a, const struct ctl_options *o); /* warns on failure */
 bool import_account_has_name(struct slice user);
 

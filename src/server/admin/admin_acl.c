@@ -379,8 +379,10 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
                                 .vhost = r.vhost,
                                 .exchange = r.exchange,
                                 .host = hosts.address};
-    q.local = peer_ip_is_local(q.host) && CONFIG_GET(s->config, security_trust_loopback);
-    q.needs_rule = !CONFIG_GET(s->config, kafka_allow_everyone_if_no_acl_found);
+    q.local = peer_ip_is_local(q.host) && server_loopback_trust(s) == LOOPBACK_TRUSTED;
+    q.needs_rule = CONFIG_GET(s->config, kafka_allow_everyone_if_no_acl_found) == CONFIG_ALLOW_EVERYONE_FALSE;
+    q.only_acls_count =
+        CONFIG_GET(s->config, kafka_allow_everyone_if_no_acl_found) == CONFIG_ALLOW_EVERYONE_TRUE;
     if (r.kind == RULE_VERB)
         (void)s->ops->has_subcommand(r.name, false, &q.verb);
     v = topology_pin(s->topology);

@@ -19,6 +19,7 @@
 #include "cluster/topology/commands.h"
 #include "partition/redis_mode_key_copy.h"
 #include "server/admin/backup_pin_logs.h"
+#include "server/tiering/tiering.h"
 
 #define BACKUPS_MAGIC 0x42414b53u
 
@@ -375,6 +376,9 @@ int backups_step(struct backups *b, unsigned argc, const struct slice *argv, str
     MAGIC_CHECK(b, BACKUPS_MAGIC);
     if (argc == 2 && slice_ieq(argv[0], "completed"))
         return record_completion(b->server, answer);
+    err = tiering_backup_step(b->server, argc, argv, answer);
+    if (err != ERR_SYNTAX)
+        return err;
     mutex_lock(&b->steps);
     if (argc == 2 && slice_ieq(argv[0], "begin"))
         err = begin(b, slice_ieq(argv[1], "tls"), answer);

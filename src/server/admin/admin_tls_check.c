@@ -149,26 +149,28 @@ static void check_addresses(struct server *s, json_t *out)
 static void check_bus(struct server *s, json_t *out)
 {
     struct bus_link_info links[LINKS_MAX];
-    unsigned count = bus_links(s->bus, links, LINKS_MAX), plain = 0;
+    unsigned count = bus_links(s->bus, links, LINKS_MAX), plain = 0, without_certificate = 0;
 
     count = MIN_OF(count, (unsigned)LINKS_MAX);
-    for (unsigned i = 0; i < count; i++)
-        plain += !links[i].tls;
-    if (s->config->cluster_tls != CONFIG_BUS_TLS_REQUIRED)
-        add_finding(
-            out, "warn",
-            "set cluster.tls to optional on one node at a time; when all connections use TLS, set it to "
-            "required",
-            "nodes may connect without TLS; %u of %u connections are without it", plain, count);
+    for (unsigned i = 0; i < count; i++) {
+        plain += !links[i].encrypted;
+        without_certificate += !links[i].by_certificate;
+    }
+    if (plain != 0 && s->config->cluster_secret[0] != '\0')
+        add_finding(out, "warn", "upgrade all nodes, and restart those that started without cluster.secret",
+                    "%u of %u connections between nodes are not encrypted", plain, count);
+    if (s->config->cluster_tls == CONFIG_BUS_TLS_OPTIONAL)
+        add_finding(out, "warn", "when all connections use certificates, set cluster.tls to required",
+                    "nodes may connect without a certificate; %u of %u connections are without one",
+                    without_certificate, count);
 }
 
 void server_check_tls(struct server *s, json_t *out)
 {
-    if (s->tls == NULL)
-        return;
-    check_expiry(s, out);
-    if (s->bus != NULL) {
+    if (s->tls != NULL)
+        check_expiry(s, out);
+    if (s->tls != NULL && s->bus != NULL)
         check_addresses(s, out);
+    if (s->bus != NULL)
         check_bus(s, out);
-    }
 }

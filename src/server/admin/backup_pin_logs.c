@@ -18,7 +18,9 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_move.h"
 #include "cluster/topology/state.h"
+#include "server/shovel/shovel.h"
 #include "log/trimmed_outbox_dedup.h"
+#include "log/trimmed_producers.h"
 #include "partition/backup_pause.h"
 #include "partition/purpose.h"
 
@@ -122,7 +124,7 @@ static bool record_topology(struct backup_point *c)
         c->index = v->index;
         c->manifest.level = v->level;
         buf_clear(&c->manifest.topology);
-        topo_state_encode(v, &c->manifest.topology);
+        topo_state_export(v, shovel_value_for_backup, c->server->config, &c->manifest.topology);
     }
     topology_unpin(c->server->topology);
     return same_partitions;
@@ -212,6 +214,7 @@ static int advance_log(struct backup_point *c, struct entry *e)
     err = catch_up(c, e);
     buf_clear(&e->senders);
     log_senders_put(e->kept.log, e->kept.start, &e->senders);
+    log_producers_put(e->kept.log, 0, e->kept.start, &e->senders);
     e->deleted = pinned_log_is_deleted(&e->kept);
     return e->deleted ? 0 : err;
 }

@@ -12,7 +12,7 @@
 bool console_is_local(const struct api_request *r)
 {
     return r->server->config->security_development != 0 ||
-           (r->call->from_loopback && CONFIG_GET(r->server->config, security_trust_loopback) != 0);
+           (r->call->from_loopback && server_trusts_http_loopback(r->server));
 }
 
 struct slice console_redis_user(const struct api_request *r)
@@ -178,6 +178,8 @@ static void run_verb(struct api_request *r, struct slice *argv, unsigned argc)
         api_reply(r, 200, NULL);
     } else if (v.call.err == ERR_ACCESS) { /* the subcommand has written the audit record */
         api_fail(r, 401, "not_authorised", "%.*s", SHOWN(buf_slice(&v.call.answer)));
+    } else if (v.call.err == ERR_NO_LEASE) {
+        api_fail(r, 503, "service_unavailable", "%.*s", SHOWN(buf_slice(&v.call.answer)));
     } else {
         api_bad(r, "%.*s", SHOWN(buf_slice(&v.call.answer)));
     }

@@ -121,6 +121,12 @@ static bool may(const struct browser *l, const char *command, struct slice key)
            console_rules_allow(&l->rules, l->params.host.data, (uint32_t)l->params.database, command, key);
 }
 
+static bool may_list(const struct browser *l, struct slice key)
+{
+    return l->may_all || (may(l, "type", key) && acl_rules_show_key(&l->rules, l->params.host.data,
+                                                                    (uint32_t)l->params.database, key));
+}
+
 static uint64_t length_of(struct kv_ctx *c, struct slice key, enum kv_type type)
 {
     struct kv_stream_info stream = {0};
@@ -175,7 +181,7 @@ static void add_key(struct slice key, enum kv_type type, void *arg)
 
     if (partition_key_is_foreign(l->partition, key))
         return;
-    if (key.len < prefix.len || !slice_eq(slice_of(key.data, prefix.len), prefix) || !may(l, "type", key))
+    if (key.len < prefix.len || !slice_eq(slice_of(key.data, prefix.len), prefix) || !may_list(l, key))
         return;
     if (pattern.len != 0 && !slice_glob(pattern, key, false))
         return;

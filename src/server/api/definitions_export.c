@@ -1,5 +1,10 @@
 /* GET /api/definitions: exports one topology view as a RabbitMQ definitions file. Exclusive queues and
- * predeclared exchanges are omitted. In a single-vhost export, items have no vhost member. */
+ * predeclared exchanges are omitted. In a single-vhost export, items have no vhost member.
+ *
+ * The format has no disabled users and no deny rules. Their users are omitted, or an import would give them more
+ * access than they have. */
+#include "base/diag.h"
+#include "cluster/topology/acl/rule.h"
 #include "cluster/topology/policy/parameter.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
@@ -10,7 +15,8 @@ struct exporter {
     const struct topology *view;
     struct slice vhost; /* data NULL: all */
     bool first;
-    struct buf arguments; /* of the current queue */
+    json_t *omitted_users; /* owned; an object of names */
+    struct buf arguments;  /* of the current queue */
 };
 
 static void put_member(struct exporter *e, const char *name, json_t *value)
@@ -58,9 +64,83 @@ static bool close_row(struct exporter *e, struct row *row)
     return true;
 }
 
+struct denial_search {
+    const struct topo_user *user;
+    bool found;
+};
+
+/* An imported user has no rights in Redis, and gets those in Kafka and for subcommands only by a tag. */
+static bool find_denial(const struct topo_rule *r, void *arg)
+{
+    struct denial_search *s = arg;
+    enum rule_face face = rule_kinds[r->kind].face;
+
+    s->found |= r->deny && !rule_ends_default(r) &&
+                (face == FACE_RABBITMQ || (face == FACE_KAFKA && topo_user_has_tag(s->user, "kafka")) ||
+                 (face == FACE_OWN && topo_user_has_tag(s->user, "monitoring")));
+    return !s->found;
+}
+
+static bool omit_if_limited(const struct topo_user *u, void *arg)
+{
+    struct exporter *e = arg;
+    struct denial_search s = {.user = u};
+
+    if (topo_user_rights(u) != TOPO_ADMINISTERS) {
+        topo_each_rule_of(e->view, u->name, find_denial, &s);
+        topo_each_rule_of(e->view, RULE_ANY, find_denial, &s);
+    }
+    if (s.found || topo_user_has_rule(u, SLICE_LIT("off")))
+        json_object_setn_new_nocheck(e->omitted_users, (const char *)u->name.data, u->name.len,
+                                     api_text(u->name));
+    return true;
+}
+
+static bool is_omitted(const struct exporter *e, struct slice user)
+{
+    return json_object_getn(e->omitted_users, (const char *)user.data, user.len) != NULL;
+}
+
+static void put_omitted_users(struct exporter *e)
+{
+    json_t *names;
+
+    topo_each_user(e->view, omit_if_limited, e);
+    if (json_object_size(e->omitted_users) == 0)
+        return;
+    names = json_array();
+    for (void *at = json_object_iter(e->omitted_users); at != NULL;
+         at = json_object_iter_next(e->omitted_users, at))
+        json_array_append(names, json_object_iter_value(at));
+    DIAG_EVERY(DIAG_WARN, "exported definitions omit users that are disabled or have deny rules", "count=%zu",
+               json_array_size(names));
+    put_member(e, "omitted_users", names);
+}
+
 static bool put_user(const struct topo_user *u, void *arg)
 {
-    return put_item(arg, api_user_json(((struct exporter *)arg)->view, u));
+    return is_omitted(arg, u->name) || put_item(arg, api_user_json(((struct exporter *)arg)->view, u));
+}
+
+/* A deleted topic permission allows no routing key, whereas a missing one would allow all. */
+static bool put_deleted_topic_permission(const struct topo_rule *r, void *arg)
+{
+    struct exporter *e = arg;
+
+    if (r->kind != RULE_ROUTING_KEY || !rule_ends_default(r) || is_omitted(e, r->user) ||
+        topo_user_find(e->view, r->user) == NULL || topo_vhost_find(e->view, r->vhost) == NULL)
+        return true;
+    return put_item(e, json_pack("{s:o, s:o, s:o, s:s, s:s}", "user", api_text(r->user), "vhost",
+                                 api_text(r->vhost), "exchange", api_text(r->exchange), "write", "", "read",
+                                 ""));
+}
+
+static void put_topic_permissions(struct exporter *e, const json_t *items)
+{
+    topo_each_rule(e->view, put_deleted_topic_permission, e); /* first, because a later item replaces it */
+    for (size_t i = 0; i < json_array_size(items); i++)
+        if (!is_omitted(e, api_slice(json_object_get(json_array_get(items, i), "user"))))
+            put_item(e, json_incref(json_array_get(items, i)));
 }
 
 static bool put_vhost(const struct topo_vhost *vhost, void *arg)
@@ -70,7 +150,7 @@ static bool put_vhost(const struct topo_vhost *vhost, void *arg)
 
 static bool put_permission(const struct topo_permission *p, void *arg)
 {
-    return put_item(arg, api_permission_json(p));
+    return is_omitted(arg, p->user) || put_item(arg, api_permission_json(p));
 }
 
 static bool put_native(const struct topo_parameter *p, void *arg)
@@ -141,6 +221,7 @@ static void put_cluster_items(struct exporter *e, const json_t *topic_permission
 {
     put_member(e, "rabbitmq_definition_format", json_string("cluster"));
     put_member(e, "original_cluster_name", api_cluster_name(e->view));
+    put_omitted_users(e);
     begin_list(e, "users", false);
     topo_each_user(e->view, put_user, e);
     begin_list(e, "vhosts", true);
@@ -148,8 +229,7 @@ static void put_cluster_items(struct exporter *e, const json_t *topic_permission
     begin_list(e, "permissions", true);
     topo_each_permission(e->view, put_permission, e);
     begin_list(e, "topic_permissions", true);
-    for (size_t i = 0; i < json_array_size(topic_permissions); i++)
-        put_item(e, json_incref(json_array_get(topic_permissions, i)));
+    put_topic_permissions(e, topic_permissions);
     begin_list(e, "global_parameters", true);
     topo_each_parameter(e->view, PARAMETER_GLOBAL, SLICE_NONE, put_native, e);
 }
@@ -168,7 +248,8 @@ void api_definitions_get(struct api_request *r)
 {
     json_t *topic_permissions = admin_permission_list_topic(r->server, 0, NULL, NULL);
     struct slice version = amqp_front_version(r->server->amqp);
-    struct exporter e = {.request = r, .view = api_pin(r), .vhost = r->path.vhost};
+    struct exporter e = {
+        .request = r, .view = api_pin(r), .vhost = r->path.vhost, .omitted_users = json_object()};
     struct audit_actor who = api_who(r);
 
     buf_put_str(&r->call->out, "{\"product_name\":\"GoMsg\",\"product_version\":\"" PACKAGE_VERSION "\"");
@@ -191,6 +272,7 @@ void api_definitions_get(struct api_request *r)
     buf_put_str(&r->call->out, "]}\n");
     api_unpin(r);
     buf_fini(&e.arguments);
+    json_decref(e.omitted_users);
     json_decref(topic_permissions);
     if (r->route != NULL) /* exposes password hashes; subcommands are audited elsewhere */
         audit_verb(&who, "definitions.export", e.vhost, 0);

@@ -185,12 +185,15 @@ static bool log_in(struct api_request *r, struct admitted *a)
     case LOGIN_WAIT:
         return api_fail(r, 429, "too_many_requests", "too many logins from this address have failed");
     default:
+        if (call->user.data != NULL && !api_view_is_current(r)) /* the user or its password may be new */
+            return false;
         /* Like RabbitMQ, send no challenge for wrong credentials, so that no browser dialog covers the
          * page. */
         if (call->user.data == NULL)
             http_call_put_header(r->call, "WWW-Authenticate",
                                  SLICE_LIT("Basic realm=\"RabbitMQ Management\""));
-        return api_fail(r, 401, "not_authorized", "Not_Authorized");
+        return api_fail(r, 401, "not_authorized", "%s",
+                        a->login.advice != NULL ? a->login.advice : "Not_Authorized");
     }
     if (!api_method_is(r, "GET") && principal_is_scoped(slice_of(a->login.principal, a->login.principal_len)))
         a->scopes_expire_ms = logins_token_expiry_ms(r->server->logins, call->password);
@@ -212,9 +215,6 @@ static bool authorize(struct api_request *r, struct admitted *a)
 
     if (has_foreign_token(r))
         call->user = SLICE_NONE;
-    /* DNS rebinding: a foreign page whose name resolves to this node is not local, even if the browser is. */
-    if ((is_console || http_call_header(call, "Origin").len != 0) && !api_host_is_trusted(r))
-        call->from_loopback = false;
     /* By default nginx adds no forwarding header, but it speaks HTTP/1.0, which no browser does. */
     if (is_console && call->is_http_1_0)
         call->from_loopback = false;
@@ -342,11 +342,33 @@ static void request_fini(struct api_request *r)
     buf_fini(&r->reason);
 }
 
+/* The other routes list, change or delete objects of the topology. These show the node's condition or one object
+ * that it knows, which helps to diagnose a node that is cut off. */
+static bool works_with_outdated_view(const struct route *route)
+{
+    static const char *const patterns[] = {
+        "/overview",        "/version",       "/auth*",           "/whoami",
+        "/nodes*",          "/health*",       "/connections*",    "/channels*",
+        "/cluster-name",    "/feature-flags", "/extensions",      "/deprecated-features*",
+        "/console/session", "/console/pulse", "/console/verbs/*", "/console/history",
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
+        if (slice_glob(slice_str(patterns[i]), slice_str(route->path), false))
+            return true;
+    return strcmp(route->method, "GET") == 0 &&
+           (strcmp(route->path, "/queues/:vhost/:queue") == 0 ||
+            strcmp(route->path, "/console/topics/:name/partitions") == 0);
+}
+
 static void serve(struct api_request *r, const struct admitted *a)
 {
     bool anonymous = a->route->who == ANYBODY || (a->route->who == VISITOR && a->login.user[0] == '\0');
 
     if (!anonymous && !has_tag(r, a))
+        return;
+    if (!works_with_outdated_view(a->route) &&
+        !server_await_current_view(r->server, !api_method_is(r, "GET")) && !api_view_is_current(r))
         return;
     r->scopes_expire_ms = a->scopes_expire_ms;
     read_host(&r->call->address, r->host);

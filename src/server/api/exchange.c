@@ -72,7 +72,7 @@ static void add_delayed(struct api_request *r, struct row *row, uint64_t queue_i
 
     api_counts_ask(r->server, &queue_id, 1, &counts);
     if (api_counts_find(&counts, queue_id, &count) && !count.failed)
-        ROW_NUMBER(row, "messages_delayed", count.now.ready + count.now.unacked);
+        ROW_NUMBER(row, "messages_delayed", count.now.ready + count.now.unacked + count.letters);
     api_counts_fini(&counts);
 }
 

@@ -112,6 +112,8 @@ bool api_fail(struct api_request *r, unsigned status, const char *error, const c
 
     if (api_has_failed(r))
         return false;
+    if (status == 404 && !api_view_is_current(r))
+        return false;
     va_start(ap, fmt);
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
@@ -131,6 +133,12 @@ bool api_bad_take(struct api_request *r, struct buf *why)
     api_bad(r, "%s", (const char *)why->data);
     buf_fini(why);
     return false;
+}
+
+bool api_view_is_current(struct api_request *r)
+{
+    return partitions_view_is_current(r->server->partitions) ||
+           api_fail(r, 503, "service_unavailable", VIEW_OUTDATED);
 }
 
 bool api_not_found(struct api_request *r)

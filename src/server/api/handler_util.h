@@ -89,6 +89,7 @@ bool api_fail(struct api_request *r, unsigned status, const char *error, const c
 #define api_bad(r, ...) api_fail(r, 400, "bad_request", __VA_ARGS__)
 bool api_bad_take(struct api_request *r, struct buf *why); /* frees it */
 bool api_not_found(struct api_request *r);
+bool api_view_is_current(struct api_request *r); /* true without an error if it is; every 404 checks it */
 bool api_refuse(struct api_request *r, const char *reason); /* also writes an audit record */
 bool api_has_failed(const struct api_request *r);
 

@@ -239,7 +239,7 @@ uint32_t records_copies(const struct capture_tap *t, const struct capture *c, st
 
     if (c->spec.exchange.len == 0)
         return copies;
-    put_routing_key(&routing_key, "set", key);
+    put_routing_key(&routing_key, CAPTURE_EVENT_SET, key);
     if (draft_message(t, topology_pin(topology), c, buf_slice(&routing_key), SLICE_LIT(""), &d) == 0)
         copies += d.answer;
     topology_unpin(topology);
@@ -319,7 +319,7 @@ static bool has_full_queue(struct capture_tap *t, const struct topology *v, cons
 static bool any_route(route_test *test, struct capture_tap *t, const struct topology *v,
                       const struct capture *c, struct slice key)
 {
-    static const char *const events[] = {"set", "del", "expired", "evicted"};
+    static const char *const events[] = {CAPTURE_EVENTS};
     struct buf routing_key = {0};
     bool found = false;
 

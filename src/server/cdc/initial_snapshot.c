@@ -322,7 +322,8 @@ static size_t allowance(const struct capture_snapshot *s, const struct capture *
 static bool emit_key(struct capture_snapshot *s, struct capture_tap *t, const struct capture *c, size_t room)
 {
     struct kv_ctx kv = kv_peek_ctx(t->g->kv.kv, c->db);
-    struct change ch = {t, c, s->sorted[s->next], 'r', "set", .now = key_summary_of(&kv, s->sorted[s->next])};
+    struct change ch = {
+        t, c, s->sorted[s->next], 'r', CAPTURE_EVENT_SET, .now = key_summary_of(&kv, s->sorted[s->next])};
     bool more;
 
     if (ch.now.type == KV_NONE || (ch.now.bytes <= VALUE_MAX_NEW && record_stage_whole(&ch, &kv)))

@@ -199,7 +199,7 @@ static void emit_write(struct capture_tap *t, const struct open_key *k, const st
 
     EACH_CAPTURE(c, t, k->name)
     {
-        struct change ch = {t, c, k->name.key, is_new ? 'c' : 'u', "set", .now = *now};
+        struct change ch = {t, c, k->name.key, is_new ? 'c' : 'u', CAPTURE_EVENT_SET, .now = *now};
         struct buf space = {0};
 
         ch.before = before_of(&ch, k, &space);
@@ -218,7 +218,7 @@ static void close_key(struct capture_tap *t, const struct open_key *k)
     if (now.type != KV_NONE)
         emit_write(t, k, &now);
     else if (k->was.type != KV_NONE)
-        emit_deletion(t, k, k->by_time ? "expired" : "del");
+        emit_deletion(t, k, k->by_time ? CAPTURE_EVENT_EXPIRED : CAPTURE_EVENT_DEL);
 }
 
 static void close_open_keys(struct kv_tap *tap)
@@ -279,7 +279,7 @@ static void on_expire(struct kv_tap *tap, uint32_t db, struct slice key, enum kv
         return;
     }
     save_old_value(t, &k);
-    emit_deletion(t, &k, how == KV_LAPSE_EVICTED ? "evicted" : "expired");
+    emit_deletion(t, &k, how == KV_LAPSE_EVICTED ? CAPTURE_EVENT_EVICTED : CAPTURE_EVENT_EXPIRED);
     buf_fini(&k.image);
 }
 
@@ -298,7 +298,7 @@ static void flush_key(struct slice key, enum kv_type type, void *arg)
     if (!wants(&f->t->tap, f->kv.db, key))
         return;
     k.was = key_summary_of(&f->kv, key);
-    emit_deletion(f->t, &k, "del");
+    emit_deletion(f->t, &k, CAPTURE_EVENT_DEL);
 }
 
 static void on_flush(struct kv_tap *tap, uint32_t db)

@@ -63,6 +63,7 @@ struct server {
     uint16_t http_ports[2];  /* plain and TLS; 0: none */
     enum server_state state; /* atomic */
     uint32_t recovered;      /* atomic: the number of recovered partitions */
+    bool uses_passwords;     /* atomic; see server/loopback_trust.h */
     uint64_t started_us;
     struct server_budgets budgets;
     /* Each of these is opaque outside its own module. */
@@ -87,6 +88,11 @@ struct server {
 /* Any thread. */
 bool server_is_clustered(const struct server *s);
 bool server_has_majority(const struct server *s); /* the node has a lease, or is standalone */
+/* partitions_view_is_current, after a wait: a change waits as long as its proposal would, and a read waits briefly
+ * for a node's first lease. Not on a worker. */
+bool server_await_current_view(const struct server *s, bool for_change);
+enum loopback_trust server_loopback_trust(const struct server *s);
+bool server_trusts_http_loopback(const struct server *s);
 uint32_t server_connections(struct server *s, const char *protocol);
 bool admin_rate_arg(struct slice arg, int64_t *ret, struct buf *why); /* bytes per second; 0: off */
 

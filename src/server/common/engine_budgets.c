@@ -203,7 +203,6 @@ void budgets_apply_options(struct server *s)
     for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
         set_budgets(s, r);
     mutex_unlock(&budgets_lock);
-    maxmemory_enforce(s->resp);
 }
 
 /* ---- reports ---- */

@@ -17,6 +17,7 @@ static const struct step {
     {NULL, removed_user_plan},
     {NULL, listed_user_plan_mark},
     {"listed", listed_user_plan_mark},
+    {"users", declared_user_plan_unmark_if_new},
     {"acls", declared_acl_plan},
     {"redis", declared_redis_plan_mark_off},
     {"redis", declared_redis_plan_early},
@@ -76,6 +77,8 @@ static int apply_files(const struct definitions *d, struct server *s, enum defin
         err = api_declared_apply(s, document, phase == DEFINITIONS_ROUTING, why);
     if (err == 0 && phase == DEFINITIONS_METADATA)
         err = apply_step(d, s, (struct step){"users", declared_user_plan_default_vhost}, why);
+    if (err == 0 && phase == DEFINITIONS_METADATA)
+        err = apply_step(d, s, (struct step){"users", declared_user_plan_mark_vhost}, why);
     json_decref(document);
     return err;
 }

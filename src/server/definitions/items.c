@@ -94,6 +94,19 @@ json_t *definitions_find(const struct definitions *d, const char *kind, const js
     return item;
 }
 
+bool definitions_have_permission(const struct definitions *d, struct slice user, struct slice vhost)
+{
+    struct buf key = {0};
+    bool found;
+
+    buf_put_lslice(&key, vhost);
+    buf_put_lslice(&key, user);
+    found =
+        json_object_getn(json_object_get(d->kinds, "permissions"), (const char *)key.data, key.len) != NULL;
+    buf_fini(&key);
+    return found;
+}
+
 json_t *definitions_list(const struct definitions *d, const char *kind)
 {
     json_t *items = json_object_get(d->kinds, kind), *list = json_array();

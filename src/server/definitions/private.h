@@ -32,6 +32,7 @@ static inline struct slice item_text(const json_t *item, const char *member)
 void definitions_put(struct definitions *d, const char *kind, json_t *item);
 /* For kinds whose identity is a name. Returns the item that has the name of `like`, or NULL. */
 json_t *definitions_find(const struct definitions *d, const char *kind, const json_t *like);
+bool definitions_have_permission(const struct definitions *d, struct slice user, struct slice vhost);
 json_t *definitions_list(const struct definitions *d, const char *kind); /* a new array */
 json_t *definitions_of_rabbitmq(const struct definitions *d);            /* a new document */
 bool definitions_put_rabbitmq(struct definitions *d, const char *path, const json_t *document,
@@ -57,7 +58,8 @@ typedef void item_plan_fn(const struct definitions *d, const struct server *s, c
                           struct buf *command);
 item_plan_fn declared_user_plan, declared_redis_plan_early, declared_redis_plan, declared_user_plan_verifiers,
     declared_redis_plan_verifiers, declared_user_plan_default_vhost, declared_acl_plan, declared_topic_plan,
-    declared_redis_plan_mark_off, declared_redis_plan_mark_on;
+    declared_redis_plan_mark_off, declared_redis_plan_mark_on, declared_user_plan_unmark_if_new,
+    declared_user_plan_mark_vhost;
 
 /* ---- removed_users.c ---- */
 /* Plans that the topology setting PREFIX + the user's name exists if and only if `marked`. */

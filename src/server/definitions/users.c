@@ -4,6 +4,7 @@
 
 #include "base/diag.h"
 #include "cluster/login/scram_verifiers.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/object.h"
 #include "config/variable.h"
@@ -12,7 +13,8 @@
 
 enum { NAME_BYTES_MAX = 255, SCRAM_PASSWORDS_MAX = 7 /* in rules; a user keeps verifiers for eight */ };
 
-#define DECLARED_OFF_SETTING "definitions.off." /* + name: the files disabled this user */
+#define DECLARED_OFF_SETTING "definitions.off."    /* + name: the files disabled this user */
+#define DEFAULT_VHOST_SETTING "definitions.vhost." /* + name: the files gave it the vhost / by default */
 
 static bool has_hash(const struct topo_user *u)
 {
@@ -110,18 +112,64 @@ void declared_user_plan(const struct definitions *d, const struct server *s, con
     api_declared_user_fini(&parsed);
 }
 
+/* ---- the default permission ----
+ *
+ * No file states it, so it is granted only once: a restart must not undo its removal. It is revoked when the
+ * user's declaration gets a list of permissions without it. */
+
+static bool is_marked(const struct topology *v, const char *prefix, struct slice user)
+{
+    char *mark = mem_printf("%s%.*s", prefix, (int)user.len, (const char *)user.data);
+    bool marked = topo_config(v, mark).data != NULL;
+
+    mem_free(mark);
+    return marked;
+}
+
+static bool gets_default_vhost(const json_t *item)
+{
+    return json_is_true(json_object_get(item, USER_GETS_DEFAULT_VHOST));
+}
+
+void declared_user_plan_unmark_if_new(const struct definitions *d, const struct server *s, const json_t *item,
+                                      struct buf *command)
+{
+    bool is_new = topo_user_find(topology_pin(s->topology), item_text(item, "name")) == NULL;
+
+    (void)d;
+    topology_unpin(s->topology);
+    if (is_new)
+        definitions_plan_mark(s, DEFAULT_VHOST_SETTING, item, false, command);
+}
+
 void declared_user_plan_default_vhost(const struct definitions *d, const struct server *s, const json_t *item,
                                       struct buf *command)
 {
     const struct slice all = SLICE_LIT(".*");
     const struct topo_permission p = {item_text(item, "name"), SLICE_LIT("/"), all, all, all};
     const struct topology *v = topology_pin(s->topology);
+    const struct topo_user *u = topo_user_find(v, p.user);
+    bool marked = is_marked(v, DEFAULT_VHOST_SETTING, p.user);
+    bool has = topo_permission_find(v, p.user, p.vhost) != NULL;
+
+    if (gets_default_vhost(item) && !marked && !has && topo_vhost_find(v, p.vhost) != NULL && u != NULL &&
+        !user_tags_only_monitor(u->tags))
+        topo_cmd_permission_put(command, &p);
+    else if (!gets_default_vhost(item) && marked && has && !definitions_have_permission(d, p.user, p.vhost))
+        topo_cmd_permission_delete(command, p.user, p.vhost);
+    topology_unpin(s->topology);
+}
+
+void declared_user_plan_mark_vhost(const struct definitions *d, const struct server *s, const json_t *item,
+                                   struct buf *command)
+{
+    bool has =
+        topo_permission_find(topology_pin(s->topology), item_text(item, "name"), SLICE_LIT("/")) != NULL;
 
     (void)d;
-    if (json_is_true(json_object_get(item, USER_GETS_DEFAULT_VHOST)) && topo_vhost_find(v, p.vhost) != NULL &&
-        topo_permission_find(v, p.user, p.vhost) == NULL)
-        topo_cmd_permission_put(command, &p);
     topology_unpin(s->topology);
+    if (has || !gets_default_vhost(item))
+        definitions_plan_mark(s, DEFAULT_VHOST_SETTING, item, gets_default_vhost(item), command);
 }
 
 /* ---- Redis rules ---- */
@@ -168,8 +216,9 @@ bool declared_redis_check(const struct definitions *d, const json_t *item, struc
         good = item_error(item, why, "the rules of this user are longer than 256 KiB");
     if (good && has_password(definitions_find(d, "users", item)) &&
         topo_user_has_rule(&(struct topo_user){.rules = buf_slice(&text)}, SLICE_LIT("nopass")))
-        good = item_error(item, why,
-                          "nopass applies to all protocols, but this user is also declared with a password");
+        good = item_error(
+            item, why,
+            "nopass admits any Redis client as this user, but it is also declared with a password");
     warn_if_unexpanded(item, "rules");
     buf_fini(&text);
     return good;
@@ -207,15 +256,8 @@ void declared_redis_plan_mark_off(const struct definitions *d, const struct serv
 
 static bool was_disabled_by_administrator(const struct topology *v, const struct topo_user *u)
 {
-    char *mark;
-    bool by_files;
-
-    if (u == NULL || !topo_user_has_rule(u, SLICE_LIT("off")))
-        return false;
-    mark = mem_printf(DECLARED_OFF_SETTING "%.*s", (int)u->name.len, (const char *)u->name.data);
-    by_files = topo_config(v, mark).data != NULL;
-    mem_free(mark);
-    return !by_files;
+    return u != NULL && topo_user_has_rule(u, SLICE_LIT("off")) &&
+           !is_marked(v, DECLARED_OFF_SETTING, u->name);
 }
 
 void declared_redis_plan_mark_on(const struct definitions *d, const struct server *s, const json_t *item,

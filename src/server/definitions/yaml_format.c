@@ -143,7 +143,7 @@ static void put_redis_rules(struct definitions *d, const json_t *user)
     /* Without rules, "default" would not require its password. */
     if (rules == NULL && slice_eq(item_text(user, "name"), ACCESS_REDIS_ANONYMOUS) &&
         definitions_find(d, "redis", user) == NULL)
-        rules = ACL_OF_OTHERS;
+        rules = ACL_OF_PROTECTED_DEFAULT;
     if (rules == NULL)
         return;
     item = named_item(user, "name");

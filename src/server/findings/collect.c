@@ -196,7 +196,7 @@ void findings_add_to_doctor(struct server *s, json_t *out)
 
         if (f->kind == FINDING_NODE_DRAINED) /* clients do not notice it, so it is easily forgotten */
             f->level = LEVEL_WARN;
-        if (f->kind == FINDING_REDIS_FSYNC) /* a configuration matter, which fails no check */
+        if (f->kind == FINDING_REDIS_FSYNC || f->kind == FINDING_REDIRECTS_IGNORED) /* they fail no check */
             f->level = LEVEL_WARN;
         if (f->level >= LEVEL_WARN &&
             !(is_only_of(f, topology_node_id(s->topology)) && has_problem(out, own, check)))

@@ -4,6 +4,7 @@
 #include "io/tls.h"
 #include "log/fsync_waits.h"
 #include "protocols/resp/admin/write_blockers.h"
+#include "protocols/resp/ignored_redirects.h"
 #include "server/findings/private.h"
 #include "server/pops/pops.h"
 #include "server/tiering/tiering.h"
@@ -57,6 +58,7 @@ json_t *node_facts(struct server *s)
                               (json_int_t)s->ops->corrupt_replicas(s), "transactions", open_transactions(s),
                               "blocked", blocked_topic_partitions(s), "evicts", resp_evicts_any_key(s->resp));
     uint64_t wait_us = fsync_waits_typical_us(log_store_redis_waits(s->logs), clock_mono_us());
+    char client[IGNORED_REDIRECTS_CLIENT_MAX];
     struct buf failure = {0};
 
     if (wait_us != 0 && CONFIG_GET(s->config, kv_ack) >= CONFIG_ACK_QUORUM)
@@ -66,6 +68,8 @@ json_t *node_facts(struct server *s)
             s->tls, note_certificate,
             &(struct first_expiry){clock_wall_ms() / 1000 + CERTIFICATE_WARNING_DAYS * 86400, facts});
     json_object_set_new(facts, "undecided_pops", json_integer((json_int_t)pops_undecided_count(s)));
+    if (ignored_redirects_client(s->resp, client))
+        json_object_set_new(facts, "ignores_redirects", admin_json_slice(slice_str(client)));
     if (lacks_disk(s))
         json_object_set_new(facts, "largest", largest_logs(s));
     if (tiering_recent_failure(s, &failure))

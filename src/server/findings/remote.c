@@ -1,4 +1,5 @@
 /* Findings about the standby cluster and the bucket. */
+#include "cluster/topology/cluster_link.h"
 #include "server/common/lost_partitions.h"
 #include "server/findings/private.h"
 #include "server/link/link.h"
@@ -7,7 +8,8 @@
 static void report_held_shovels(struct diagnosis *q)
 {
     const struct topology *v = topology_pin(q->server->topology);
-    const char *reason = shovels_are_defined(v) ? links_hold_reason(q->server, v) : NULL;
+    const char *reason =
+        shovels_are_defined(v) || links_are_outdated(v) ? links_hold_reason(q->server, v) : NULL;
 
     topology_unpin(q->server->topology);
     if (reason != NULL)
@@ -35,10 +37,20 @@ void diagnose_link(struct diagnosis *q)
     json_t *rows = admin_link_list(q->server, 0, NULL, NULL);
     const char *name = "", *role = "source", *state = "following", *problem = "";
     json_int_t lag_us = -1, lag_bytes = 0;
+    struct cluster_link link;
 
+    topo_cluster_link(topology_pin(q->server->topology), &link);
+    topology_unpin(q->server->topology);
     (void)json_unpack(rows, "[{s:s, s:s, s:s, s:s, s?I, s?I}]", "name", &name, "role", &role, "state", &state,
                       "problem", &problem, "lag_us", &lag_us, "lag_bytes", &lag_bytes);
-    if (strcmp(role, "source") != 0)
+    if (link_is_replaced(&link))
+        finding_add(
+            q, FINDING_LINK, LEVEL_WARN,
+            "use the other cluster; if this cluster is production, run gomsgctl link release; a later "
+            "rejoin discards what it then accepts",
+            "this cluster refuses writes and AMQP connections, and its shovels are held because the "
+            "other cluster was promoted");
+    else if (strcmp(role, "source") != 0)
         finding_add(q, FINDING_LINK, LEVEL_NOTE, ADVICE_STANDBY,
                     "this cluster is a standby, and refuses writes and AMQP connections");
     else

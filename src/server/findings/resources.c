@@ -1,4 +1,5 @@
 /* Findings about memory, disks, connections and capacity. */
+#include "protocols/resp/ignored_redirects.h"
 #include "server/findings/private.h"
 
 enum { SLOW_FSYNC_MS = 1000, BUSY_PERCENT = 75 };
@@ -215,6 +216,17 @@ static void check_certificate(struct diagnosis *q, json_t *n)
             "has %s, valid until %.10s", node_stats_text(c, "file"), node_stats_text(c, "expires"));
 }
 
+static void check_redirects(struct diagnosis *q, json_t *n)
+{
+    const char *client = json_string_value(node_fact(n, "ignores_redirects"));
+
+    if (client != NULL)
+        finding_add_figure(
+            finding_add_node(q, n, FINDING_REDIRECTS_IGNORED, LEVEL_NOTE, IGNORED_REDIRECTS_ADVICE,
+                             "Redis commands fail or are slow: a client of {nodes} keeps getting MOVED"),
+            "has the client %s", client);
+}
+
 void diagnose_connections(struct diagnosis *q)
 {
     json_t *n, *protocol;
@@ -232,6 +244,7 @@ void diagnose_connections(struct diagnosis *q)
                 finding_add_node(q, n, FINDING_CONNECTION_LIMIT, LEVEL_BAD,
                                  "raise that option, or look for a leak with gomsgctl connection list",
                                  "new clients are refused: %s.max_connections is reached on {nodes}", name);
+        check_redirects(q, n);
         check_certificate(q, n);
     }
 }

@@ -96,7 +96,7 @@ static int check_can_follow(struct server *s, const struct peer_status *source, 
     topo_each_node(v, find_down_node, &down);
     if (memcmp(v->cluster_id, source->id, sizeof(source->id)) == 0)
         err = link_fail(why, ERR_INVALID, "this address belongs to this cluster itself");
-    else if (source->link.role != LINK_SOURCE)
+    else if (!link_has_source_data(&source->link))
         err =
             link_fail(why, ERR_INVALID, "the other cluster is a standby itself; see gomsgctl why link there");
     else if (v->level < source->level)
@@ -126,6 +126,7 @@ static int begin_reset(struct server *s, struct cluster_link *link, const struct
         link->version = stored.version; /* the controller may have completed the last promotion */
     link->history = source->link.history;
     link->drill = false;
+    link->replaced_version = link->tolerated_generation = 0;
     link->role = LINK_RESETTING;
     link->generation = MAX_OF(link->generation, source->link.generation);
     link->lossy_epoch = source->link.lossy_epoch;
@@ -165,9 +166,9 @@ static int read_addresses(struct slice list, struct cluster_link *link, struct b
                              "expected HOST:PORT[,HOST:PORT...], the source's cluster.link_listen");
 }
 
-static int check_is_empty(struct server *s, struct buf *why)
+static int check_is_empty(struct server *s, enum link_role role, struct buf *why)
 {
-    json_t *rows = list_divergent(s->links, LINK_SOURCE, SLICE_NONE, why);
+    json_t *rows = list_divergent(s->links, role, SLICE_NONE, why);
     bool has_data = json_array_size(rows) != 0;
 
     if (rows == NULL)
@@ -180,13 +181,16 @@ static int check_is_empty(struct server *s, struct buf *why)
     return 0;
 }
 
-static int attach_to_source(struct server *s, const struct cluster_link *link, struct buf *why)
+/* The source does not take `generation` for a promotion. */
+static int attach_to_source(struct server *s, const struct cluster_link *link, uint32_t generation,
+                            struct buf *why)
 {
     struct buf request = {0};
     int err;
 
     buf_put_lslice(&request, slice_str(link->name));
     link_put_own_addresses(s, &request);
+    buf_put_be32(&request, generation);
     err = link_call_peer(
         s->links, link, (struct peer_request){.type = WAN_ATTACH, .payload = buf_slice(&request)}, NULL, why);
     buf_fini(&request);
@@ -214,7 +218,8 @@ static int recreate(struct server *s, struct cluster_link *link, struct buf *why
     int err;
 
     link->advertised[0] = '\0';
-    err = attach_to_source(s, link, why);
+    /* A drill may still become a promotion. */
+    err = attach_to_source(s, link, link->drill ? 0 : link->generation, why);
     return err != 0 ? err : link_edit(s, link->role, set_addresses, link->addresses, why);
 }
 
@@ -252,9 +257,9 @@ static int create(struct server *s, struct slice name, struct slice addresses, b
     }
     err = check_source(s, &link, &source, why);
     if (err == 0 && !discard)
-        err = check_is_empty(s, why);
+        err = check_is_empty(s, link.role, why);
     if (err == 0)
-        err = attach_to_source(s, &link, why);
+        err = attach_to_source(s, &link, link.generation, why);
     return err != 0 ? err : begin_reset(s, &link, &source, SLICE_NONE, why);
 }
 
@@ -272,8 +277,11 @@ json_t *admin_link_create(struct server *s, unsigned argc, const struct slice *a
 static int check_may_rejoin(struct server *s, struct slice name, struct cluster_link *link,
                             struct peer_status *ret, struct buf *why)
 {
-    int err = link_find(s, name, link, why);
+    int err;
 
+    if (s->links != NULL)
+        link_ask_peer(s->links); /* or the next probe could change the role during the command */
+    err = link_find(s, name, link, why);
     if (err == 0)
         err = check_source(s, link, ret, why);
     if (err != 0)

@@ -368,7 +368,7 @@ uint64_t link_follow(struct links *l)
         link_stop_following(l);
     if (r.link.role == LINK_RESETTING)
         err = finish_reset(&r);
-    else if (r.link.role == LINK_DEMOTED)
+    else if (r.link.role == LINK_DEMOTED && !link_is_replaced(&r.link))
         err = finish_switchover(&r);
     if (err != 0 && r.why.len != 0 && is_current(&r)) {
         link_read(l->server, &r.link); /* without the changes of a failed update */

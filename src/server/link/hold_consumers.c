@@ -15,7 +15,7 @@ enum { RENEW_MS = 250, AWAY_US = 3000000, PROBE_MS = 1500, PROBE_INTERVAL_US = 1
 
 static bool is_linked_source(const struct cluster_link *link)
 {
-    return link->role == LINK_SOURCE && link->name[0] != '\0';
+    return link_has_source_data(link) && link->name[0] != '\0';
 }
 
 void link_clear_node(struct links *l)
@@ -49,16 +49,21 @@ void link_start_clearance(struct worker *w, void *links)
     io_periodic_start(w, &l->consumers.timer, RENEW_MS);
 }
 
+bool links_are_outdated(const struct topology *v)
+{
+    return slice_eq(topo_config(v, LINK_CONSUMERS_SETTING), HELD);
+}
+
 const char *links_hold_reason(struct server *s, const struct topology *v)
 {
     struct cluster_link link;
 
     topo_cluster_link(v, &link);
-    if (link.role != LINK_SOURCE)
+    if (!link_has_source_data(&link))
         return "this cluster is a standby; it starts after a promotion";
     if (link.drill)
         return "held during the drill, so that production gets all messages; see gomsgctl why link";
-    if (slice_eq(topo_config(v, LINK_CONSUMERS_SETTING), HELD))
+    if (link_is_replaced(&link) || links_are_outdated(v))
         return "held because the other cluster was promoted or has newer data; if this cluster is "
                "production, "
                "run gomsgctl link release; a later rejoin discards what it then consumes";
@@ -108,6 +113,11 @@ static bool was_replaced(const struct cluster_link *link, const struct peer_stat
     return peer->link.generation > link->generation;
 }
 
+static bool is_attaching(const struct cluster_link *link, const struct peer_status *peer)
+{
+    return !peer->is_linked && peer->link.generation == link->tolerated_generation;
+}
+
 void link_judge_peer(struct links *l, const struct peer_status *peer)
 {
     struct server *s = l->server;
@@ -121,11 +131,13 @@ void link_judge_peer(struct links *l, const struct peer_status *peer)
         return;
     if (!was_replaced(&link, peer)) {
         err = store_verdict(s, SLICE_NONE);
-    } else if (verdict_is(s, SLICE_NONE)) {
+    } else if (verdict_is(s, SLICE_NONE) && !is_attaching(&link, peer)) {
         diag_warn("the other cluster was promoted or has newer data; shovels and federation links are held",
                   "link=%s hint=\"gomsgctl why link\"", link.name);
         err = store_verdict(s, HELD);
     }
+    if (err == 0 && !verdict_is(s, RELEASED))
+        err = link_follow_promotion(s, &link, peer);
     if (err == 0)
         link_clear_node(l);
 }
@@ -138,6 +150,15 @@ static void ask_peer(struct links *l, const struct cluster_link *link)
     if (link_peer_status(l, link, PROBE_MS, &peer, &why) == 0)
         link_judge_peer(l, &peer);
     buf_fini(&why);
+}
+
+void link_ask_peer(struct links *l)
+{
+    struct cluster_link link;
+
+    link_read(l->server, &link);
+    if (is_linked_source(&link))
+        ask_peer(l, &link);
 }
 
 static void ask_nodes(struct links *l)
@@ -174,7 +195,7 @@ json_t *admin_link_release(struct server *s, unsigned argc, const struct slice *
     if ((argc != 0 || link.name[0] != '\0') &&
         link_find(s, argc != 0 ? argv[0] : slice_str(link.name), &link, why) != 0)
         return NULL;
-    if (link.role != LINK_SOURCE || link.drill) {
+    if (!link_has_source_data(&link) || link.drill) {
         buf_printf(why,
                    "this cluster would take production's messages; if production is lost, run gomsgctl link "
                    "promote %s",
@@ -188,6 +209,8 @@ json_t *admin_link_release(struct server *s, unsigned argc, const struct slice *
         buf_put_str(why, topology_answer_text(err));
         return NULL;
     }
+    if (link_override_promotion(s, why) != 0)
+        return NULL;
     if (s->links != NULL)
         link_clear_node(s->links);
     return json_object();

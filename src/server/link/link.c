@@ -254,7 +254,8 @@ int links_open(struct server *s) NO_THREAD_SAFETY_ANALYSIS
     l->server = s;
     l->bus = s->bus;
     l->worker = workers_get(s->workers, workers_count(s->workers) - 1);
-    l->tls = tls_new_psk(s->config->cluster_link_secret);
+    l->tls = tls_new_psk(false);
+    tls_set_link_secret(l->tls, s->config->cluster_link_secret);
     l->wan = (struct wan_server){link_serve_peer, is_available};
     mutex_init(&l->lock);
     cond_init_monotonic(&l->finished);

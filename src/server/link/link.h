@@ -31,6 +31,8 @@ void links_start(struct server *s, struct replication *replication);
 void links_stop(struct server *s); /* while the workers and the bus run */
 void links_free(struct server *s);
 
+/* The other cluster was promoted or has newer data, and no administrator has declared this one production. */
+bool links_are_outdated(const struct topology *v);
 /* Why shovels and federation links must not run on this node, with advice; NULL: they may. Any thread. */
 const char *links_hold_reason(struct server *s, const struct topology *v);
 

@@ -204,6 +204,23 @@ bool link_node_is_cleared(struct links *l);
 void link_judge_peer(struct links *l, const struct peer_status *peer); /* holds or clears; may block */
 void link_check_clearance(struct links *l); /* periodically, on the thread `following` of every node */
 
+void link_ask_peer(struct links *l); /* judges the other cluster if this one is a source; may block */
+
+/* ---- replaced.c; all may block ---- */
+
+/* Also if it is replaced. */
+static inline bool link_has_source_data(const struct cluster_link *link)
+{
+    return link->role == LINK_SOURCE || link_is_replaced(link);
+}
+
+/* Stops or resumes writes. `link` was read after `peer`. */
+int link_follow_promotion(struct server *s, struct cluster_link *link, const struct peer_status *peer);
+/* An administrator makes a replaced source accept writes again. */
+int link_override_promotion(struct server *s, struct buf *why);
+/* A new standby may have been promoted in an earlier link. */
+void link_tolerate_generation(struct server *s, struct cluster_link *link, uint32_t generation);
+
 /* ---- offline_topics.c ---- */
 
 /* Completes the ends of the partitions that have a leader. False: the point cannot do without the others. */

@@ -94,6 +94,7 @@ static int attach(struct links *l, struct cluster_link *link, const struct wan_r
         return ERR_MALFORMED;
     if (partitions_in_cache_mode(l->server->partitions))
         return link_fail(why, ERR_UNSUPPORTED, CACHE_MODE_REFUSAL);
+    link_tolerate_generation(l->server, link, reader_left(in) == 0 ? 0 : reader_be32(in));
     return link_update(l->server, link, SLICE_NONE, why);
 }
 
@@ -154,7 +155,7 @@ static int put_point(struct links *l, enum link_role role, uint8_t flags, struct
 static int send_point(struct links *l, struct cluster_link *link, struct reader *in, struct buf *out)
 {
     bool whole = reader_be64(in) != l->source.last.id || l->source.last.id == 0;
-    uint8_t flags = (whole ? POINT_WHOLE : 0) | (link->role == LINK_DEMOTED ? POINT_FINAL : 0);
+    uint8_t flags = (whole ? POINT_WHOLE : 0) | (link_has_source_data(link) ? 0 : POINT_FINAL);
     struct slice addresses = reader_lslice(in);
     uint32_t level = reader_be32(in);
     uint64_t history = reader_be64(in);
@@ -179,6 +180,7 @@ static int send_point(struct links *l, struct cluster_link *link, struct reader 
 static void set_demoted(struct cluster_link *link, const void *standby)
 {
     link->role = LINK_DEMOTED;
+    link->replaced_version = 0;
     link->throttle = ((const struct cluster_link *)standby)->throttle;
 }
 

@@ -70,7 +70,7 @@ static void put_advice(const struct cluster_link *link, struct buf *out)
             "see gomsgctl why on both clusters; if the source is lost, run gomsgctl link promote %s on "
             "the standby, which loses the writes since the recovery point",
             name);
-    if (link->role == LINK_STANDBY && strcmp(link->problem, LINK_FOREIGN) == 0)
+    if (link->role == LINK_STANDBY && strstr(link->problem, LINK_FOREIGN) != NULL)
         put_new_source(link, out);
 }
 
@@ -116,22 +116,38 @@ static void put_divergence(const struct cluster_link *link, const struct peer_st
 {
     buf_printf(
         out,
-        "both clusters accept writes, and %s was promoted last. If the applications still use the former "
+        "%s, and %s was promoted last. If the applications still use the former "
         "source, run gomsgctl link drill %s --force on the promoted cluster, which " LINK_DRILL_LOSS
         ". If they have moved, gomsgctl link rejoin %s on the former source lists what it would lose as a "
         "standby",
+        link_is_replaced(link) || link_is_replaced(&peer->link) ? "the former source refuses writes"
+                                                                : "both clusters accept writes",
         peer->link.generation > link->generation ? "the other" : "this one", link->name, link->name);
 }
 
-static void describe_peer(json_t *row, struct server *s, const struct cluster_link *link)
+/* Acts on the answer first, so that a source that reports a promotion has stopped accepting writes. */
+static int query_peer(struct server *s, struct cluster_link *link, struct peer_status *ret, struct buf *why)
 {
+    int err = link_peer_status(s->links, link, PROBE_MS, ret, why);
+
+    if (err == 0 && ret->link.role <= LINK_DEMOTED && ret->link.generation > link->generation) {
+        link_judge_peer(s->links, ret);
+        link_read(s, link);
+    }
+    return err;
+}
+
+static void describe_peer(json_t *row, struct server *s, struct cluster_link *link)
+{
+    const char *after_deletion =
+        link_is_replaced(link) ? ", but makes this former source accept writes again" : "";
     struct peer_status peer;
     struct buf text = {0};
     int err;
 
     if (s->links == NULL) {
         set_state(row, "interrupted", SLICE_LIT("this node has no cluster.link_listen"));
-    } else if ((err = link_peer_status(s->links, link, PROBE_MS, &peer, &text)) != 0) {
+    } else if ((err = query_peer(s, link, &peer, &text)) != 0) {
         if (link->drill)
             buf_printf(&text,
                        "; this cluster runs a drill; if production is lost, gomsgctl link promote %s shows "
@@ -139,8 +155,8 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
                        link->name);
         else
             buf_printf(&text,
-                       "; if the other cluster is lost, run gomsgctl link delete %s, which deletes no data",
-                       link->name);
+                       "; if the other cluster is lost, run gomsgctl link delete %s, which deletes no data%s",
+                       link->name, after_deletion);
         if (link->drill && err == ERR_FOREIGN)
             put_new_source(link, &text);
         set_state(row, "interrupted", buf_slice(&text));
@@ -153,13 +169,13 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
     } else if (!peer.is_linked) {
         buf_printf(
             &text,
-            "the other cluster has no link to this one; run gomsgctl link delete %s, which deletes no data",
-            link->name);
+            "the other cluster has no link to this one; run gomsgctl link delete %s, which deletes no data%s",
+            link->name, after_deletion);
         set_state(row, "interrupted", buf_slice(&text));
     } else if (link->drill || peer.link.drill) {
         put_drill(link, &peer.link, &text);
         set_state(row, "drill", buf_slice(&text));
-    } else if (peer.link.role == LINK_SOURCE) {
+    } else if (link_has_source_data(&peer.link)) {
         put_divergence(link, &peer, &text);
         set_state(row, "diverged", buf_slice(&text));
     } else {
@@ -179,10 +195,11 @@ json_t *admin_link_list(struct server *s, unsigned argc, const struct slice *arg
         return json_array();
     row = json_pack("{s:s, s:s, s:s}", "name", link.name, "role", link_role_name(link.role), "peer",
                     link.addresses[0] != '\0' ? link.addresses : link.advertised);
-    if (link.role == LINK_SOURCE)
+    if (link_has_source_data(&link))
         describe_peer(row, s, &link);
     else
         describe_standby(row, &link, link_lag_ms(&link));
+    json_object_set_new(row, "role", json_string(link_role_name(link.role))); /* it may just have changed */
     return json_pack("[o]", row);
 }
 
@@ -206,7 +223,7 @@ void link_probe_standby(struct links *l, bool is_controller)
     int err;
 
     link_read(l->server, &link);
-    if (!is_controller || link.role != LINK_SOURCE || link.name[0] == '\0') {
+    if (!is_controller || !link_has_source_data(&link) || link.name[0] == '\0') {
         l->probe.active = false;
         l->probe.point_ms = 0;
         return;

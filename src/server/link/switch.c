@@ -4,6 +4,7 @@
 #include "cluster/topology/placement.h"
 #include "server/common/lost_partitions.h"
 #include "server/link/private.h"
+#include "server/tiering/tiering.h"
 
 enum {
     WAIT_MS = 30000,
@@ -63,6 +64,9 @@ static int switch_over(struct server *s, struct slice name, struct buf *why)
             why, ERR_INVALID,
             "this cluster's role is %s; run the command on the standby, or see gomsgctl why link",
             link_role_name(link.role));
+    err = tiering_await_history(s, why);
+    if (err != 0)
+        return err;
     if (!catches_up(s, &link))
         return link_fail(why, ERR_AGAIN,
                          "the standby is too far behind, and neither cluster would accept writes until it "
@@ -126,7 +130,8 @@ static int check_source_is_gone(struct server *s, const struct cluster_link *lin
     return link_fail(
         why, ERR_IN_USE,
         "the source is reachable; to lose nothing, run gomsgctl link switchover %s; for a test, run "
-        "gomsgctl link drill %s; with --force, both clusters accept writes, and the source's shovels stop",
+        "gomsgctl link drill %s; with --force, the source stops accepting writes, and this cluster lacks "
+        "its latest ones",
         link->name, link->name);
 }
 
@@ -311,8 +316,12 @@ json_t *admin_link_promote(struct server *s, unsigned argc, const struct slice *
                         "this cluster's role is %s; only a standby can be promoted; see gomsgctl why link",
                         link_role_name(link.role));
     else if (!options.force)
-        buf_put_str(why, "a switchover is running; if the other cluster is down, --force cancels it");
-    else if (link_edit(s, LINK_DEMOTED, set_role, &(enum link_role){LINK_SOURCE}, why) == 0)
+        buf_put_str(why, link_is_replaced(&link)
+                             ? "the other cluster was promoted; with --force, both clusters accept writes"
+                             : "a switchover is running; if the other cluster is down, --force cancels it");
+    else if ((link_is_replaced(&link)
+                  ? link_override_promotion(s, why)
+                  : link_edit(s, LINK_DEMOTED, set_role, &(enum link_role){LINK_SOURCE}, why)) == 0)
         return json_pack("{s:s, s:b, s:b}", "role", "source", "lossless", true, "consistent", true);
     return NULL;
 }
@@ -327,7 +336,7 @@ static int check_may_drill(struct server *s, const struct cluster_link *link, bo
     if (err != 0)
         return link_fail(why, err, "a drill needs a running source: %.*s; see gomsgctl why link",
                          (int)why->len, (const char *)why->data);
-    if (link->drill || !peer.is_linked || peer.link.role != LINK_SOURCE || peer.link.drill ||
+    if (link->drill || !peer.is_linked || !link_has_source_data(&peer.link) || peer.link.drill ||
         (link->role < LINK_STANDBY &&
          (link->role != LINK_SOURCE || link->generation <= peer.link.generation)))
         return link_fail(why, ERR_INVALID,
@@ -373,7 +382,7 @@ json_t *admin_link_throttle(struct server *s, unsigned argc, const struct slice 
     (void)argc;
     if (link_find(s, argv[0], &link, why) != 0)
         return NULL;
-    if (link.role == LINK_SOURCE)
+    if (link_has_source_data(&link))
         buf_put_str(why, "the standby limits the rate; run the command there");
     else if (admin_rate_arg(argv[1], &rate, why) && link_edit(s, link.role, set_throttle, &rate, why) == 0)
         return json_object();
@@ -386,6 +395,11 @@ static void forget_peer(struct cluster_link *link, const void *arg)
     (void)arg;
     link->name[0] = link->addresses[0] = link->advertised[0] = '\0';
     memset(link->peer_id, 0, sizeof(link->peer_id));
+    link->tolerated_generation = 0;
+    if (link_is_replaced(link)) { /* no rejoin can discard its writes now */
+        link->role = LINK_SOURCE;
+        link->replaced_version = 0;
+    }
 }
 
 json_t *admin_link_delete(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -397,12 +411,12 @@ json_t *admin_link_delete(struct server *s, unsigned argc, const struct slice *a
     if (link_find(s, argv[0], &link, why) != 0 &&
         (argv[0].len == 0 || !slice_eq(argv[0], slice_str(link.name))))
         return NULL;
-    if (link.role != LINK_SOURCE || link.drill)
+    if (!link_has_source_data(&link) || link.drill)
         (void)link_fail(why, ERR_INVALID, "this cluster %s run gomsgctl link promote %s",
                         link.drill ? "runs a drill; see gomsgctl why link, or, if production is lost,"
                                    : "is a standby; first",
                         link.name);
-    else if (link_edit(s, LINK_SOURCE, forget_peer, NULL, why) == 0)
+    else if (link_edit(s, link.role, forget_peer, NULL, why) == 0)
         return json_object();
     return NULL;
 }

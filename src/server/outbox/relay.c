@@ -48,7 +48,8 @@ struct relay_task {
     uint32_t partition;
     bool exclusive;
     bool read_cold;
-    bool rejected; /* the last delivery failed */
+    bool rejected;     /* the last delivery failed */
+    bool saw_deletion; /* of its source; earlier failures no longer count */
     struct backoff retry;
     int64_t acked_end; /* the backlog can be trimmed up to here; 0: nothing new */
     struct buf request;
@@ -271,7 +272,7 @@ static void send_batch(struct log_commit *commit, int err)
     } else if (t != NULL && t->id == task->target) {
         send_append(task, topic_append_intents(&task->stream, aw, t, task->lane.index, task->source,
                                                messages_of(task)));
-    } else if (amqp_letters_need_rerouting(v, task->source, task->target)) {
+    } else if (amqp_letters_need_rerouting(f, task->source, task->target)) {
         batch_done(task, ERR_AGAIN, 0);
     } else if (q == NULL) { /* the target was deleted, or this node's view does not have it yet */
         batch_done(task, task->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
@@ -344,24 +345,26 @@ static bool reroute_backlog(struct relay_task *task, struct queue *q, struct par
 static void deliver_from_queue(struct relay_task *task, struct queue *q, struct partition_guard *g)
 {
     struct relay *relay = task->relay;
-    struct queue_message_batch p = {
-        .max_bytes = task->rejected || relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : BATCH_BYTES,
-        .read_cold = task->read_cold,
-        .out = &task->request};
+    struct queue_message_batch p = {.read_cold = task->read_cold, .out = &task->request};
     struct queue_info info;
     int err, left;
 
+    if (queue_relay_declaration(q) != NULL && !task->saw_deletion) {
+        task->saw_deletion = true;
+        task->rejected = false;
+    }
+    p.max_bytes = task->rejected || relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : BATCH_BYTES;
     if (task->acked_end != 0)
         queue_message_batch_done(q, task->target, task->acked_end);
     if (task->rejected)
         queue_message_batch_failed(q, task->target);
     task->acked_end = 0;
     task->read_cold = false;
-    if (amqp_letters_need_rerouting(topology_view(relay->front->o.topology), task->source, task->target) &&
+    if (amqp_letters_need_rerouting(relay->front, task->source, task->target) &&
         reroute_backlog(task, q, g, p.read_cold))
         return;
     amqp_message_batch_begin(&task->request, task->target, task->source,
-                             amqp_letters_may_drop(relay->front, task->source));
+                             amqp_letters_when_full(relay->front, q));
     err = queue_message_batch_read(q, task->target, &p);
     queue_info(q, &info);
     log_commit_init(&task->commit, relay->worker, send_batch);
@@ -473,7 +476,7 @@ static void deliver_from_outbox(struct relay_task *task, struct partition_guard 
 
     if (task->rejected) /* a topic rejects a partly duplicate batch; halving finds the boundary */
         task->batch_max /= 2;
-    amqp_message_batch_begin(&task->request, task->target, task->source, false);
+    amqp_message_batch_begin(&task->request, task->target, task->source, QUEUE_FULL_REJECTS);
     more =
         more && outbox_batch_read(g, task->lane, relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : task->batch_max,
                                   &task->request);
@@ -577,6 +580,26 @@ void relays_wake_queue(struct relays *all, uint32_t partition, uint64_t queue_id
     make_ready(task_new(relay, partition, queue_id, opened, exclusive));
 }
 
+static bool relays_to(void *arg, uint64_t queue_id)
+{
+    const struct relays *all = arg;
+    bool found = false;
+
+    for (unsigned i = 0; i < all->count && !found; i++) {
+        struct relay *relay = &all->each[i];
+
+        mutex_lock(&relay->lock);
+        LIST_FOREACH (n, &relay->all) {
+            const struct relay_task *task = LIST_ENTRY(n, struct relay_task, node);
+
+            /* A scan may still find a backlog for the queue. */
+            found |= task->target == queue_id || (task->from_outbox && task->target == 0);
+        }
+        mutex_unlock(&relay->lock);
+    }
+    return found;
+}
+
 void relays_start(struct relays *all)
 {
     for (uint32_t i = 0; i < partitions_count(all->front->o.partitions); i++)
@@ -606,6 +629,8 @@ struct relays *relays_new(struct amqp_front *f)
         list_init(&relay->ready);
     }
     outbox_set_host(f->o.partitions, &all->outbox);
+    f->relays = all;
+    f->relays_to = relays_to;
     return all;
 }
 

@@ -1,5 +1,7 @@
 /* Builds a relay's append requests. The source acts as an idempotent producer whose sequence numbers
  * are the offsets of its intents (stream/producers.h), so the topic discards duplicates. */
+#include <stdio.h>
+
 #include "server/outbox/private.h"
 #include "queue/dead_letters.h"
 #include "stream/producers.h"
@@ -19,6 +21,15 @@ static void next_batch(struct batch_builder *b, struct buf *out, uint64_t source
                        (int32_t)(offset & INT32_MAX));
 }
 
+enum { UNIQUE_KEY_MAX = 64 };
+
+/* Compaction removes a record without a key, and a dead letter cannot be refused. */
+static struct slice unique_key(uint64_t source, int64_t offset, char space[static UNIQUE_KEY_MAX])
+{
+    snprintf(space, UNIQUE_KEY_MAX, "dead-letter-%llu-%lld", (unsigned long long)source, (long long)offset);
+    return slice_str(space);
+}
+
 /* One batch per run of consecutive offsets. A request covers one topic partition and ends where the partition
  * changes. */
 int64_t topic_append_dead_letters(struct stream_call *c, struct amqp_worker *aw,
@@ -29,6 +40,8 @@ int64_t topic_append_dead_letters(struct stream_call *c, struct amqp_worker *aw,
     struct batch_builder batch = {0};
     struct buf headers = {0}, scratch = {0};
     struct queue_dead_letter l;
+    bool needs_key = t != NULL && topo_topic_is_compacted(t);
+    char space[UNIQUE_KEY_MAX];
     uint32_t index = 0;
     int64_t end = 0;
 
@@ -46,6 +59,8 @@ int64_t topic_append_dead_letters(struct stream_call *c, struct amqp_worker *aw,
         }
         if (end == 0 || l.offset != end || (l.offset & INT32_MAX) == 0)
             next_batch(&batch, &c->request, source, l.offset, l.time_ms);
+        if (key.data == NULL && needs_key)
+            key = unique_key(source, l.offset, space);
         stream_record_add(&batch, l.time_ms, key, l.m.body, buf_slice(&headers));
         end = l.offset + 1;
     }

@@ -5,6 +5,7 @@
 
 #include "base/utf8.h"
 #include "protocols/amqp/exchanges/plugins.h"
+#include "protocols/amqp/inbound_backlog.h"
 #include "server/outbox/private.h"
 
 enum {
@@ -298,6 +299,15 @@ static int route(struct sending *s)
     return 0;
 }
 
+/* Only a client can send its message again. */
+static int check_holds(const struct sending *s)
+{
+    for (uint32_t i = 0; s->m->sender.may != NULL && i < s->route->count; i++)
+        if (amqp_inbound_is_held(s->front, s->view, s->route->targets[i].queue_id))
+            return refuse(s->d, ERR_AGAIN, "a destination queue is being deleted");
+    return 0;
+}
+
 /* All queues share one payload. */
 static void add_to_queues(const struct sending *s)
 {
@@ -369,6 +379,8 @@ int relays_draft_message(void *relays, const struct topology *v, const struct ou
         err = compose(&s);
     if (err == 0)
         err = route(&s);
+    if (err == 0)
+        err = check_holds(&s);
     if (err == 0)
         err = add_to_targets(&s);
     amqp_route_free(s.route);

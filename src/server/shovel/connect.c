@@ -2,6 +2,7 @@
 #include <netinet/in.h>
 
 #include "base/clock.h"
+#include "base/diag.h"
 #include "io/wire_connect.h"
 #include "protocols/amqp/internal_session.h"
 #include "server/shovel/rights.h"
@@ -56,6 +57,12 @@ bool shovel_is_still_allowed(struct shovel_task *t)
     return true;
 }
 
+/* Both take the only copy of a message, in bulk. */
+static bool keeps_head(const struct shovel_task *t)
+{
+    return shovel_is_move(t) || t->spec.kind == SHOVEL_QUEUE_LINK;
+}
+
 static bool connect_locally(struct shovel_task *t, struct shovel_end *e)
 {
     struct slice principal = shovel_local_principal(&t->owner, &e->uri);
@@ -64,7 +71,8 @@ static bool connect_locally(struct shovel_task *t, struct shovel_end *e)
     struct amqp_internal_client client = {.user = principal,
                                           .vhost = slice_str(e->uri.vhost),
                                           .address = t->owner.principal.len == 0 ? NULL : &address,
-                                          .all_rights = principal.len == 0};
+                                          .all_rights = principal.len == 0,
+                                          .keep_head = keeps_head(t)};
     const struct topology *v = topology_pin(t->server->topology);
     bool exists = topo_vhost_find(v, client.vhost) != NULL;
     json_t *name = api_cluster_name(v);
@@ -111,7 +119,8 @@ static bool connect_remotely(struct shovel_task *t, struct shovel_end *e)
                                     .connection_name = name,
                                     .heartbeat_s = (uint16_t)u->heartbeat_s,
                                     .external = u->external,
-                                    .cancel_notify = true};
+                                    .cancel_notify = true,
+                                    .keep_head = keeps_head(t)};
 
     if (t->spec.kind == SHOVEL_DYNAMIC)
         snprintf(name, sizeof(name), "Shovel %s", t->spec.name);
@@ -184,14 +193,17 @@ bool shovel_ensure_queue(struct amqp_link *l, struct amqp_queue_declare queue, u
            (!queue.passive && reopen_if_missing(l) && declare_queue(l, &queue, ret_messages));
 }
 
-void shovel_delete_queue(struct amqp_link *l, struct slice name)
+void shovel_delete_queue(struct shovel_task *t, bool if_empty)
 {
-    struct amqp_received m;
+    struct amqp_link *l = &t->source.link;
+    struct slice name = buf_slice(&t->queue);
 
-    amqp_put_queue_delete(&l->wire.out, AMQP_LINK_CHANNEL, &(struct amqp_queue_delete){.queue = name});
-    while (amqp_link_next_buffered(l, &m) && m.id != AMQP_ID_queue_delete_ok &&
-           (m.id != 0 || wire_await(&l->wire)))
-        continue;
+    amqp_put_queue_delete(&l->wire.out, AMQP_LINK_CHANNEL,
+                          &(struct amqp_queue_delete){.queue = name, .if_empty = if_empty});
+    if (!amqp_link_expect(l, AMQP_ID_queue_delete_ok, NULL))
+        diag_warn("the queue of a removed shovel or federation link remains at its source",
+                  "uri=\"%s\" queue=\"%.*s\" reason=\"%s\"", t->source.uri.shown, (int)name.len,
+                  (const char *)name.data, l->wire.why);
 }
 
 static bool declare_exchange(struct amqp_link *l, struct amqp_exchange_declare exchange, bool passive)

@@ -159,13 +159,14 @@ static void update_bindings(struct shovel_task *t, char suffix)
 
 static void follow_bindings(struct shovel_task *t)
 {
-    uint64_t index = topology_pin(t->server->topology)->index, start_us = clock_mono_us();
+    uint64_t index = topology_pin(t->server->topology)->index, start_us = clock_mono_us(), cpu_us;
 
     topology_unpin(t->server->topology);
     if (index == t->exchange.index || start_us < t->exchange.next_us)
         return;
+    cpu_us = clock_thread_cpu_us();
     update_bindings(t, 'A');
-    t->exchange.next_us = start_us + (clock_mono_us() - start_us) * PAUSE_PER_SCAN_TIME;
+    t->exchange.next_us = start_us + (clock_thread_cpu_us() - cpu_us) * PAUSE_PER_SCAN_TIME;
 }
 
 /* ---- the objects at the upstream ---- */
@@ -271,11 +272,15 @@ static bool prepare_source(struct shovel_task *t)
            delete_internal(t, 'A') && create_internal(t, 'A') && delete_internal(t, 'B');
 }
 
-/* The internal exchange is deleted automatically with the queue. */
+/* Reconnecting requeues the unacknowledged messages. Without the internal exchange, a queue that remains gets
+ * no more messages. */
 static void clean_up(struct shovel_task *t)
 {
-    if (t->source.ready && !shovel_says(t->spec.settings, "resource-cleanup-mode", "never"))
-        shovel_delete_queue(&t->source.link, buf_slice(&t->queue));
+    const json_t *settings = t->spec.settings;
+
+    if (t->source.ready && !shovel_says(settings, "resource-cleanup-mode", "never") &&
+        shovel_connect(t, &t->source, shovel_setting(settings, "src-uri")) && delete_internal(t, 'A'))
+        shovel_delete_queue(t, !shovel_says(settings, "resource-cleanup-mode", "default"));
 }
 
 /* ---- messages ---- */

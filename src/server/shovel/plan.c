@@ -50,6 +50,10 @@ static uint64_t subscription_of(const struct shovel_spec *spec, uint64_t key, ui
 
     if (spec->kind != SHOVEL_DYNAMIC || exchange.len == 0)
         return 0;
+    if (json_array_size(spec->former) != 0) {
+        exchange = api_slice(json_array_get(json_array_get(spec->former, 0), 0));
+        binding = api_slice(json_array_get(json_array_get(spec->former, 0), 1));
+    }
     if (binding.len != 0)
         key = siphash13(binding.data, binding.len, key, 0);
     return siphash13(exchange.data, exchange.len, key, origin) | 1;
@@ -81,6 +85,7 @@ static void add(struct planner *p, struct shovel_spec spec, struct slice name, c
         problem = slice_str(p->hold_reason);
     spec.settings = json_incref(json_object_get(loaded, "value"));
     spec.owner = shovel_stored_owner(loaded);
+    spec.former = json_deep_copy(json_object_get(loaded, "former"));
     object = shovel_text(spec.settings, spec.kind == SHOVEL_QUEUE_LINK ? "queue" : "exchange");
     spec.vhost = mem_strdup_slice(p->vhost);
     spec.name = mem_strdup_slice(name);
@@ -254,6 +259,7 @@ void shovel_spec_fini(struct shovel_spec *spec)
     mem_free(spec->problem);
     json_decref(spec->settings);
     json_decref(spec->owner);
+    json_decref(spec->former);
 }
 
 void shovel_plan_fini(struct map *plan)

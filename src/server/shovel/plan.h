@@ -20,7 +20,8 @@ struct shovel_spec {
     char *vhost, *name;               /* of the shovel, exchange or queue */
     char *upstream, *upstream_object; /* empty for a shovel */
     json_t *settings, *owner;
-    char *problem; /* why it does not run; NULL: it does */
+    json_t *former; /* earlier bindings of that queue (stored.h); may be NULL */
+    char *problem;  /* why it does not run; NULL: it does */
 };
 
 /* Fills an empty map with struct shovel_spec. False: a cluster link holds them all, which can end without a

@@ -1,7 +1,7 @@
 /* Dynamic shovels and federation links (docs/rabbitmq/shovels.md). Both are tasks that consume from one AMQP
  * connection and publish to another.
  *
- *   parameters   uri, settings, stored, rights, encryption, reencrypt
+ *   parameters   uri, settings, stored, rights, encryption, reencrypt, redact
  *   placement    plan, manager
  *   a task       task, connect, transfer, headers, countdown
  *   its kinds    dynamic_shovel, federated_exchange, federated_queue
@@ -47,6 +47,8 @@ bool shovel_parameter_put(struct buf *out, const struct config *cfg, const struc
 /* Like parameter_value, without the owner and decrypted. For any component. */
 json_t *shovel_parameter_value(const struct config *cfg, const struct topo_parameter *p);
 void shovels_find_no_effect(const struct config *cfg, const struct topology *v, struct no_effect_report *r);
+/* A topo_parameter_export_fn for a struct config: encrypts the URIs, or without a key removes their passwords. */
+void shovel_value_for_backup(const void *config, const struct topo_parameter *p, struct buf *out);
 /* Encrypts some stored URIs with the current key, and blocks meanwhile. Returns true if none was left. */
 bool shovels_reencrypt(struct server *s);
 

@@ -3,7 +3,10 @@
 #include "base/mem.h"
 #include "cluster/topology/compare_and_set.h"
 #include "server/shovel/encryption.h"
+#include "server/shovel/redact.h"
 #include "server/shovel/settings.h"
+
+enum { FORMER_BINDINGS_MAX = 16 };
 
 bool shovel_is_component(struct slice component)
 {
@@ -37,13 +40,22 @@ json_t *shovel_parameter_value(const struct config *cfg, const struct topo_param
     return value;
 }
 
+void shovel_stored_text(struct buf *out, const json_t *stored)
+{
+    bool is_owned = json_object_get(stored, "owner") != NULL;
+
+    if (is_owned)
+        buf_put_u8(out, ' ');
+    (void)json_dump_callback(is_owned ? stored : json_object_get(stored, "value"), admin_json_write, out,
+                             JSON_COMPACT | JSON_ENCODE_ANY);
+}
+
 void shovel_stored_put(struct buf *out, const struct topo_parameter *p, const json_t *stored)
 {
     struct topo_parameter changed = *p;
     struct buf text = {0};
 
-    buf_put_u8(&text, ' ');
-    (void)json_dump_callback(stored, admin_json_write, &text, JSON_COMPACT);
+    shovel_stored_text(&text, stored);
     changed.value = buf_slice(&text);
     topo_cmd_parameter_put(out, &changed);
     buf_fini(&text);
@@ -111,21 +123,44 @@ struct shovel_owner shovel_owner_read(const json_t *owner, struct buf *space)
     return o;
 }
 
-static json_int_t origin_of(const struct topology *v, const struct topo_parameter *p)
+json_t *shovel_binding_of(const json_t *settings)
 {
-    const struct topo_parameter *old = topo_parameter_find(v, p->component, p->scope, p->name);
-    json_t *stored = old == NULL ? NULL : shovel_stored(old);
-    int64_t origin = shovel_number(stored, "origin", be32_get(v->cluster_id));
+    struct slice exchange = shovel_text(settings, "src-exchange");
+    struct slice key = shovel_text(settings, "src-exchange-key");
 
-    json_decref(stored);
-    return origin;
+    if (exchange.len == 0)
+        return NULL;
+    return json_pack("[o, o]", admin_json_slice(exchange),
+                     admin_json_slice(key.len == 0 ? SLICE_LIT("") : key));
+}
+
+/* The member "former" after a change from the stored form `old` to `value` (owned), or NULL. */
+static json_t *former_bindings(const json_t *old, const json_t *value)
+{
+    json_t *former = json_deep_copy(json_object_get(old, "former"));
+    json_t *was = shovel_binding_of(json_object_get(old, "value")), *now = shovel_binding_of(value);
+
+    if (was != NULL && !json_equal(was, now) && json_object_get(old, "owner") != NULL) {
+        if (former == NULL)
+            former = json_array();
+        json_array_append(former, was);
+        if (json_array_size(former) > FORMER_BINDINGS_MAX)
+            json_array_remove(former, 1);
+    }
+    json_decref(was);
+    json_decref(now);
+    return former;
 }
 
 bool shovel_parameter_put(struct buf *out, const struct config *cfg, const struct topology *v,
                           const struct topo_parameter *p, const struct shovel_owner *owner, struct buf *why)
 {
-    json_t *stored = json_pack("{s:i, s:o?, s:o, s:I}", "flags", 0, "value", json_deep_copy(p->json), "owner",
-                               owner_json(owner), "origin", origin_of(v, p));
+    const struct topo_parameter *existing = topo_parameter_find(v, p->component, p->scope, p->name);
+    json_t *old = existing == NULL ? NULL : shovel_stored(existing);
+    json_int_t origin = shovel_number(old, "origin", be32_get(v->cluster_id));
+    json_t *stored =
+        json_pack("{s:i, s:o?, s:o, s:I, s:o*}", "flags", 0, "value", json_deep_copy(p->json), "owner",
+                  owner_json(owner), "origin", origin, "former", former_bindings(old, p->json));
     struct buf unused = {0};
     bool valid = shovel_stored_put_checked(&unused, p, stored, why); /* encryption would hide a NUL */
 
@@ -133,6 +168,7 @@ bool shovel_parameter_put(struct buf *out, const struct config *cfg, const struc
         shovel_encrypt(cfg, p, json_object_get(stored, "value"));
     valid = valid && shovel_stored_put_checked(out, p, stored, why);
     json_decref(stored);
+    json_decref(old);
     buf_fini(&unused);
     return valid;
 }
@@ -154,6 +190,8 @@ char *shovel_stored_problem(struct slice component, const json_t *stored)
 
     if (shovel_is_encrypted(value))
         return mem_strdup(SHOVEL_NEEDS_KEY);
+    if (shovel_lacks_password(value))
+        return mem_strdup(SHOVEL_NEEDS_PASSWORD);
     if (!shovel_check_value(component, value, &why)) {
         buf_put_u8(&why, 0);
         return (char *)why.data;

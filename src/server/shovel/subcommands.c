@@ -1,5 +1,6 @@
 /* GOMSG shovel and GOMSG federation. On an admin thread. */
 #include "server/shovel/encryption.h"
+#include "server/shovel/redact.h"
 #include "server/shovel/rights.h"
 #include "server/shovel/settings.h"
 #include "server/shovel/stored.h"
@@ -112,6 +113,8 @@ static int put_enabled(struct buf *out, const struct config *cfg, const struct t
     p.json = shovel_parameter_value(cfg, &p);
     if (shovel_is_encrypted(p.json))
         buf_put_str(why, SHOVEL_NEEDS_KEY);
+    else if (shovel_lacks_password(p.json))
+        buf_put_str(why, SHOVEL_NEEDS_PASSWORD);
     else if (shovel_uses_amqp_1_0(p.json))
         buf_put_str(why, "AMQP 1.0 is not supported");
     else

@@ -18,6 +18,15 @@ bool shovel_task_is_stopping(const struct shovel_task *t)
     return __atomic_load_n(&t->stop, __ATOMIC_RELAXED) != SHOVEL_CONTINUE;
 }
 
+bool shovel_is_move(const struct shovel_task *t)
+{
+    const json_t *settings = t->spec.settings;
+
+    return t->spec.kind == SHOVEL_DYNAMIC && shovel_text(settings, "src-queue").len != 0 &&
+           shovel_setting(settings, "src-delete-after") != NULL &&
+           !shovel_says(settings, "src-delete-after", "never");
+}
+
 /* Keeps each connection alive while the task waits for the other. */
 static bool keep_waiting(void *arg)
 {
@@ -141,6 +150,7 @@ static void close_source(struct shovel_task *t)
 {
     t->source.ready = false;
     t->consumer = SHOVEL_NOT_CONSUMING;
+    t->gets.outstanding = 0;
     amqp_link_close(&t->source.link);
     shovel_window_clear(&t->window);
 }
@@ -148,7 +158,7 @@ static void close_source(struct shovel_task *t)
 /* ---- the thread ---- */
 
 /* If only the destination has failed, the task keeps its messages. Requeuing them at each attempt would
- * exceed a delivery limit, and the queue of src-exchange expires without a consumer. */
+ * exceed a delivery limit, and the queue of src-exchange may have x-expires. */
 static void recover(struct shovel_task *t)
 {
     int64_t delay_s =
@@ -184,6 +194,20 @@ static void transfer(struct shovel_task *t)
         (void)shovel_countdown_save(t, true);
 }
 
+/* Streams, and quorum queues with a single active consumer, refuse basic.get. Neither can be auto-delete. */
+static bool falls_back_to_consuming(struct shovel_task *t)
+{
+    uint16_t code = t->source.link.code;
+
+    if (t->failed != &t->source || t->gets.outstanding == 0 ||
+        (code != AMQP_RESOURCE_LOCKED && code != AMQP_NOT_IMPLEMENTED))
+        return false;
+    t->gets.refused = true;
+    close_source(t);
+    close_destination(t);
+    return true;
+}
+
 static void *run(void *arg)
 {
     struct shovel_task *t = arg;
@@ -193,7 +217,7 @@ static void *run(void *arg)
         if (open_ends(t))
             transfer(t);
         complete = t->failed == NULL && t->remaining == 0;
-        if (t->failed != NULL && !shovel_task_is_stopping(t))
+        if (t->failed != NULL && !shovel_task_is_stopping(t) && !falls_back_to_consuming(t))
             recover(t);
     }
     if ((complete || __atomic_load_n(&t->stop, __ATOMIC_RELAXED) == SHOVEL_STOP_AND_CLEAN_UP) &&

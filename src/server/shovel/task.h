@@ -79,6 +79,11 @@ struct shovel_task {
     struct buf queue, consumer_arguments; /* at the source */
     enum { SHOVEL_NOT_CONSUMING, SHOVEL_CONSUMING, SHOVEL_CANCELLING } consumer;
     bool paused, connecting;
+    struct { /* a move reads with basic.get, so that it does not trigger the source's auto-delete */
+        bool active, refused;
+        unsigned outstanding;
+        uint64_t next_us; /* after basic.get-empty; 0: the last one found a message */
+    } gets;
     uint16_t prefetch;
     int64_t forwarded, remaining; /* remaining -1: no limit */
     uint64_t rights_index, give_up_us, delivered_us;
@@ -108,6 +113,10 @@ void shovel_task_stop(struct shovel_task *t, enum shovel_stop how);
 bool shovel_task_is_stopping(const struct shovel_task *t);
 json_t *shovel_task_report(struct shovel_task *t);
 
+/* Whether it is a shovel that takes a limited number of messages from a queue. Such a task must not cause a
+ * deletion at either end. */
+bool shovel_is_move(const struct shovel_task *t);
+
 /* Returns `ok`, and records which end has failed. */
 static inline bool shovel_check(struct shovel_task *t, struct shovel_end *e, bool ok)
 {
@@ -125,7 +134,8 @@ void shovel_send_heartbeat(struct shovel_end *e);
 /* These declare an object only if it is missing, so an existing one may have other arguments. */
 bool shovel_ensure_queue(struct amqp_link *l, struct amqp_queue_declare queue, uint32_t *ret_messages);
 bool shovel_ensure_exchange(struct amqp_link *l, struct amqp_exchange_declare exchange);
-void shovel_delete_queue(struct amqp_link *l, struct slice name);
+/* Deletes the task's queue at the source, on a connection without deliveries. */
+void shovel_delete_queue(struct shovel_task *t, bool if_empty);
 
 /* ---- countdown.c ---- */
 

@@ -12,7 +12,9 @@ enum {
     BACKOFF_MS_MIN = 50,
     BACKOFF_MS_MAX = 2000,
     BUSY_US = 1000 * 1000, /* for this long after a delivery, a paused task polls every BUSY_POLL_MS */
-    BUSY_POLL_MS = 5
+    BUSY_POLL_MS = 5,
+    GETS_MAX = 64,
+    EMPTY_US = 100 * 1000
 };
 
 struct pending {
@@ -85,13 +87,29 @@ static struct slice consumer_tag(const struct shovel_task *t, char space[URI_PAR
     return tag.len != 0 ? tag : slice_str(space);
 }
 
+static void send_gets(struct shovel_task *t)
+{
+    unsigned most = t->gets.next_us == 0 ? GETS_MAX : 1;
+    size_t held = t->window.count + t->gets.outstanding;
+
+    for (; may_read(t) && clock_mono_us() >= t->gets.next_us && t->gets.outstanding < most &&
+           (int64_t)held < t->remaining && held + t->window.unsaved < t->prefetch;
+         held++) {
+        amqp_put_basic_get(&t->source.link.wire.out, AMQP_LINK_CHANNEL,
+                           &(struct amqp_basic_get){.queue = buf_slice(&t->queue)});
+        t->gets.outstanding++;
+    }
+}
+
 static void update_consumer(struct shovel_task *t)
 {
     struct buf *out = &t->source.link.wire.out;
     bool wanted = !t->paused && wants_more(t);
     char space[URI_PART_SIZE];
 
-    if (wanted && t->consumer == SHOVEL_NOT_CONSUMING) {
+    if (t->gets.active) {
+        send_gets(t);
+    } else if (wanted && t->consumer == SHOVEL_NOT_CONSUMING) {
         amqp_put_basic_consume(out, AMQP_LINK_CHANNEL,
                                &(struct amqp_basic_consume){.queue = buf_slice(&t->queue),
                                                             .consumer_tag = consumer_tag(t, space),
@@ -132,11 +150,12 @@ static void admit(struct shovel_task *t, struct pending *p, struct shovel_messag
 }
 
 /* Unlike amqp_get_basic_deliver, this accepts a routing key that is not UTF-8. */
-static bool read_deliver(struct slice fields, struct pending *p, struct shovel_message *m)
+static bool read_deliver(struct slice fields, bool is_get, struct pending *p, struct shovel_message *m)
 {
     struct reader r = reader_of(fields);
 
-    (void)reader_slice(&r, reader_u8(&r));
+    if (!is_get) /* the consumer tag */
+        (void)reader_slice(&r, reader_u8(&r));
     p->delivery_tag = reader_be64(&r);
     m->redelivered = reader_u8(&r) & 1;
     m->exchange = reader_slice(&r, reader_u8(&r));
@@ -154,7 +173,7 @@ static bool take_delivery(struct shovel_task *t, struct slice borrowed_fields)
 
     buf_put_slice(&fields, borrowed_fields);
     ok = amqp_link_content(l, &properties, &p->body);
-    if (ok && (!read_deliver(buf_slice(&fields), p, &m) ||
+    if (ok && (!read_deliver(buf_slice(&fields), t->gets.active, p, &m) ||
                amqp_properties_read(buf_slice(&properties), &m.properties) != 0))
         ok = amqp_link_fail(l, "a message is malformed");
     if (ok)
@@ -170,10 +189,11 @@ static bool take_delivery(struct shovel_task *t, struct slice borrowed_fields)
 static bool read_source(struct shovel_task *t)
 {
     struct amqp_link *l = &t->source.link;
+    uint32_t delivery = t->gets.active ? AMQP_ID_basic_get_ok : AMQP_ID_basic_deliver;
     struct amqp_received m;
 
     while (may_read(t)) {
-        if (!amqp_link_recv(l, 0, &m) || (m.id == AMQP_ID_basic_deliver && !take_delivery(t, m.fields)))
+        if (!amqp_link_recv(l, 0, &m) || (m.id == delivery && !take_delivery(t, m.fields)))
             return false;
         if (m.id == 0)
             break;
@@ -181,6 +201,10 @@ static bool read_source(struct shovel_task *t)
             return amqp_link_fail(l, "the server cancelled the consumer; the queue may have been deleted");
         if (m.id == AMQP_ID_basic_cancel_ok)
             t->consumer = SHOVEL_NOT_CONSUMING;
+        if (m.id == AMQP_ID_basic_get_ok || m.id == AMQP_ID_basic_get_empty) {
+            t->gets.outstanding -= t->gets.outstanding > 0;
+            t->gets.next_us = m.id == AMQP_ID_basic_get_ok ? 0 : clock_mono_us() + EMPTY_US;
+        }
     }
     return true;
 }
@@ -222,6 +246,16 @@ static bool settle(struct shovel_task *t, const struct amqp_received *m)
     return true;
 }
 
+/* Its confirm follows and must not count, so the connection ends. An exchange may route the other messages,
+ * which each attempt would duplicate unless they are sent one at a time. */
+static bool fail_for_return(struct shovel_task *t)
+{
+    if (shovel_text(t->spec.settings, "dest-queue").len != 0 || t->spec.kind != SHOVEL_DYNAMIC)
+        return amqp_link_fail(&t->destination.link, "NO_ROUTE - the queue does not exist");
+    t->window.singly = t->window.count;
+    return amqp_link_fail(&t->destination.link, "NO_ROUTE - a message matches no binding");
+}
+
 static bool read_destination(struct shovel_task *t)
 {
     struct amqp_link *l = &t->destination.link;
@@ -230,8 +264,8 @@ static bool read_destination(struct shovel_task *t)
     while (amqp_link_recv(l, 0, &m)) {
         if (m.id == 0)
             return true;
-        if (m.id == AMQP_ID_basic_return) /* its confirm follows, and must not count */
-            return amqp_link_fail(l, "NO_ROUTE - the queue does not exist");
+        if (m.id == AMQP_ID_basic_return)
+            return fail_for_return(t);
         if (m.id != AMQP_ID_basic_ack && m.id != AMQP_ID_basic_nack)
             return amqp_link_fail(l, "received method %u.%u, expected a confirm", m.id >> 16, m.id & 0xffff);
         if (!settle(t, &m))

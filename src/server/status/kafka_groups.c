@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "protocols/kafka/offset_expiry.h"
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/status/status.h"
 
@@ -97,6 +98,20 @@ bool server_groups_offsets(struct server *s, struct groups_partition *parts, siz
 
     buf_fini(&silent);
     return whole;
+}
+
+void server_groups_log_starts(struct map *starts, void *server)
+{
+    struct groups_partition *parts = mem_calloc(starts->count, sizeof(*parts)), *p = parts;
+    struct kafka_log_start *start = NULL;
+
+    while ((start = map_next(starts, start)) != NULL)
+        *p++ = (struct groups_partition){
+            .topic_id = start->topic_id, .topic = slice_str(start->topic), .index = start->index};
+    (void)server_groups_offsets(server, parts, starts->count, -1); /* a missing start is -1 */
+    for (p = parts; (start = map_next(starts, start)) != NULL; p++)
+        start->offset = p->start;
+    mem_free(parts);
 }
 
 /* ---- parsing a group list ---- */

@@ -30,6 +30,10 @@ bool server_groups_offsets(struct server *s, struct groups_partition *places, si
 bool server_groups_offsets_among(struct server *s, struct buf *silent, struct groups_partition *parts,
                                  size_t count, int64_t time_ms);
 
+/* A kafka_log_starts_fn (protocols/kafka/offset_expiry.h). */
+struct map;
+void server_groups_log_starts(struct map *starts, void *server);
+
 /* Everything is borrowed during the visit. */
 struct group_status {
     /* {"name", "type": "classic", "consumer", "share" or "streams", "protocol", "state", "generation",

@@ -7,7 +7,7 @@
 #include "server/status/node_history.h"
 #include "server/status/status.h"
 
-/* With very many queues the interval grows, so that sampling takes 1/500 of the time. */
+/* With very many queues the interval grows, so that sampling takes 1/500 of a core. Only CPU time counts: on a busy machine, one preemption would cost a minute of samples. */
 enum { INTERVAL_FACTOR = 500, INTERVAL_MAX_US = 60000000 };
 
 /* Immutable once published. */
@@ -166,7 +166,7 @@ struct node_history *api_notes_node_history(struct api_notes *n)
 uint64_t api_notes_take(struct api_notes *n, struct server *s)
 {
     struct api_note *sample = sample_new(clock_mono_us()), *oldest;
-    uint64_t events[HISTORY_VALUES] = {0}, wait_us;
+    uint64_t events[HISTORY_VALUES] = {0}, cpu_us = clock_thread_cpu_us(), wait_us;
 
     amqp_front_events(s->amqp, events);
     node_history_sample(n->node_history, events);
@@ -181,7 +181,7 @@ uint64_t api_notes_take(struct api_notes *n, struct server *s)
     n->of[0] = sample;
     mutex_unlock(&n->lock);
     sample_unref(oldest);
-    wait_us = MIN_OF((clock_mono_us() - sample->at_us) * INTERVAL_FACTOR, (uint64_t)INTERVAL_MAX_US);
+    wait_us = MIN_OF((clock_thread_cpu_us() - cpu_us) * INTERVAL_FACTOR, (uint64_t)INTERVAL_MAX_US);
     return MAX_OF(wait_us, (uint64_t)AMQP_SAMPLE_US);
 }
 

@@ -26,7 +26,7 @@ enum entry_kind { CATALOG, INDEX, BLOCK };
 struct entry {
     struct list node;
     enum entry_kind kind;
-    uint64_t id;           /* of the object, or the generation of a catalog */
+    uint64_t id;           /* of the object, or the key of a catalog */
     struct tier_block row; /* of a block; otherwise zeroed */
     enum { LOADING, READY, RETRY } state;
     uint64_t loaded_us, used_us, retry_us;
@@ -79,7 +79,8 @@ static int download(struct load *l, struct buf *why)
     struct entry *e = l->entry;
     size_t len = e->kind == BLOCK ? e->row.bytes : object_index_bytes(&l->object);
     struct buf key = {0}, bytes = {.data = mem_alloc(len), .cap = len};
-    int err = s3_get(t->s3, tiered_key(&l->partition, l->object.owner, &l->object, &key),
+    struct tier_place place = tiered_place(&l->partition);
+    int err = s3_get(t->s3, object_key(&place, l->object.owner, &l->object, &key),
                      e->kind == BLOCK ? e->row.pos : l->object.bytes - len, len, &bytes, why);
 
     t->downloaded_bytes += bytes.len;
@@ -239,7 +240,7 @@ struct cached *cache_get(struct tiering *t, const struct tiered *p, const struct
 
 void cache_request_catalog(struct tiering *t, const struct tiered *p, int64_t wanted_offset)
 {
-    struct entry wanted = {.kind = CATALOG, .id = p->state.generation};
+    struct entry wanted = {.kind = CATALOG, .id = tier_partition_key(p->topic_id, &p->state)};
 
     if (find(t, &wanted) == NULL)
         start_load(t, &wanted, &(struct load){.partition = *p, .wanted_offset = wanted_offset}, false);

@@ -1,9 +1,9 @@
-/* The catalogs that this node has loaded, by generation. */
+/* The catalogs that this node has loaded. */
 #include "base/clock.h"
 #include "base/err.h"
 #include "server/tiering/private.h"
 
-/* A request of a former leader may still create an object after a listing. */
+/* So that doctor notices objects that have gone missing. */
 #define RELIST_US (UINT64_C(6) * 3600 * 1000000)
 #define DOUBT_US UINT64_C(5000000)
 
@@ -13,11 +13,11 @@ struct loaded_catalog {
     uint64_t used_us, relist_us;
 };
 
-struct catalog *catalogs_find(struct tiering *t, const struct tier_state *state)
+struct catalog *catalogs_find(struct tiering *t, const struct tiered *p)
 {
-    struct loaded_catalog *c = map_lookup(&t->catalogs, state->generation);
+    struct loaded_catalog *c = map_lookup(&t->catalogs, tier_partition_key(p->topic_id, &p->state));
 
-    if (c == NULL || c->catalog.lineage != state->lineage)
+    if (c == NULL || c->catalog.lineage != p->state.lineage)
         return NULL;
     c->used_us = clock_mono_us();
     return &c->catalog;
@@ -30,7 +30,7 @@ bool catalogs_is_current(const struct tiered *p)
     bool current;
 
     mutex_lock(&t->lock);
-    c = catalogs_find(t, &p->state);
+    c = catalogs_find(t, p);
     current = c != NULL && c->sequence >= p->state.sequence &&
               clock_mono_us() < CONTAINER_OF(c, struct loaded_catalog, catalog)->relist_us;
     mutex_unlock(&t->lock);
@@ -40,23 +40,17 @@ bool catalogs_is_current(const struct tiered *p)
 int catalogs_check(const struct tiered *p, int64_t from, enum missing missing, struct buf *why)
 {
     struct tiering *t = p->tiering;
+    struct tier_place place = tiered_place(p);
     const struct catalog *c;
-    int64_t gap_end = -1;
+    int err = 0;
 
     mutex_lock(&t->lock);
-    c = catalogs_find(t, &p->state);
+    c = catalogs_find(t, p);
     if (c != NULL && c->sequence >= p->state.sequence &&
         (missing == ANY_MISSING || catalog_seek(c, from) == NULL))
-        gap_end = catalog_gap_end(c, MAX_OF(from, c->start), p->state.end);
+        err = catalog_check(c, &place, from, p->state.end, why);
     mutex_unlock(&t->lock);
-    if (gap_end < 0)
-        return 0;
-    buf_printf(why,
-               "the bucket lacks records of partition %u of topic %s; check s3.bucket and s3.prefix on all "
-               "nodes, restore "
-               "the objects, or give them up with DeleteRecords before offset %lld",
-               p->index, p->topic, (long long)gap_end);
-    return ERR_NOT_FOUND;
+    return err;
 }
 
 void catalogs_doubt(const struct tiered *p)
@@ -65,34 +59,18 @@ void catalogs_doubt(const struct tiered *p)
     struct loaded_catalog *c;
 
     mutex_lock(&t->lock);
-    c = map_lookup(&t->catalogs, p->state.generation);
+    c = map_lookup(&t->catalogs, tier_partition_key(p->topic_id, &p->state));
     if (c != NULL)
         c->relist_us = MIN_OF(c->relist_us, clock_mono_us() + DOUBT_US);
     mutex_unlock(&t->lock);
 }
 
-struct listing {
-    struct tier_objects objects;
-    uint8_t owner;
-};
-
-static void add_listed(const struct s3_entry *e, void *listing)
-{
-    struct listing *l = listing;
-    struct tier_object o;
-
-    if (object_parse_name(e->name, e->bytes, &o)) {
-        o.owner = l->owner;
-        tier_objects_add(&l->objects, &o);
-    }
-}
-
-static void install(struct tiering *t, uint64_t generation, struct catalog *fresh)
+static void install(struct tiering *t, uint64_t key, struct catalog *fresh)
 {
     struct loaded_catalog *c;
 
     mutex_lock(&t->lock);
-    c = map_insert(&t->catalogs, generation, sizeof(*c));
+    c = map_insert(&t->catalogs, key, sizeof(*c));
     if (c->catalog.lineage == fresh->lineage && c->catalog.sequence > fresh->sequence) {
         catalog_fini(fresh);
     } else {
@@ -107,23 +85,17 @@ static void install(struct tiering *t, uint64_t generation, struct catalog *fres
 int catalogs_load(const struct tiered *p, struct buf *why)
 {
     struct tiering *t = p->tiering;
-    struct listing l = {0};
+    struct tier_place place = tiered_place(p);
     struct catalog fresh;
-    struct buf key = {0};
-    int err = 0;
+    int err;
 
     if (t->s3 == NULL) {
         buf_printf(why, "topic %s is tiered, but this node has no s3.bucket", p->topic);
         return ERR_ACCESS;
     }
-    for (; l.owner < p->state.owner_count && err == 0; l.owner++)
-        err = s3_list(t->s3, tiered_key(p, l.owner, NULL, &key), add_listed, &l, why);
-    if (err == 0) {
-        catalog_init(&fresh, &p->state, tiered_own_index(p), &l.objects);
-        install(t, p->state.generation, &fresh);
-    }
-    tier_objects_fini(&l.objects);
-    buf_fini(&key);
+    err = catalog_load(t->s3, &place, &fresh, why);
+    if (err == 0)
+        install(t, tier_partition_key(p->topic_id, &p->state), &fresh);
     return err;
 }
 

@@ -18,7 +18,7 @@ struct query {
 static const struct tier_object *object_at(struct tiering *t, const struct tiered *p, int64_t offset,
                                            bool ahead) REQUIRES(t->lock)
 {
-    const struct catalog *c = catalogs_find(t, &p->state);
+    const struct catalog *c = catalogs_find(t, p);
     const struct tier_object *o = c == NULL ? NULL : catalog_seek(c, offset);
 
     if (o != NULL && o->base <= offset && o->owner < p->state.owner_count)

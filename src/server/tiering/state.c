@@ -1,27 +1,14 @@
 /* Reads and updates the replicated state of tiered topic partitions. */
-#include <inttypes.h>
-
-#include "base/clock.h"
 #include "base/err.h"
-#include "base/rand.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/compare_and_set.h"
-#include "cluster/topology/identity.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "partition/purpose.h"
+#include "protocols/kafka/retention_policy.h"
 #include "protocols/kafka/session.h"
-#include "server/link/link.h"
 #include "server/tiering/private.h"
-
-uint64_t tier_random_id(void)
-{
-    uint64_t id;
-
-    rand_secure(&id, sizeof(id));
-    return id >> 1 | 1;
-}
 
 static bool read_state(struct tiered *p, const struct topology *v, struct slice topic)
 {
@@ -56,25 +43,39 @@ int tiered_own_index(const struct tiered *p)
     return -1;
 }
 
-const char *tier_cluster_directory(const uint8_t cluster_id[16], struct buf *out)
+bool tiered_may_be_outdated(const struct tiered *p)
 {
-    char hex[33];
-
-    identity_hex(cluster_id, hex);
-    buf_clear(out);
-    buf_printf(out, "topics/%s/", hex);
-    return s3_text(out);
+    return tiered_own_index(p) != p->state.writer || !server_is_clustered(p->tiering->server);
 }
 
-/* Some services limit each part of a key to 255 bytes. */
-const char *tiered_key(const struct tiered *p, unsigned owner, const struct tier_object *o, struct buf *out)
+struct digest_walk {
+    const struct topology *view;
+    struct tier_digest sum;
+};
+
+static void add_to_digest(uint64_t topic_id, uint32_t index, const struct tier_state *state, void *walk)
 {
-    CHECK(owner < p->state.owner_count);
-    (void)tier_cluster_directory(p->state.owners[owner], out);
-    buf_printf(out, "%.200s-%u-%016" PRIx64 "/", p->topic, p->index, p->state.generation);
-    if (o != NULL)
-        object_put_name(out, o);
-    return s3_text(out);
+    struct digest_walk *w = walk;
+    const struct topo_topic *t = topo_topic_by_number(w->view, topic_id);
+
+    w->sum.topics += state->lineage + topo_is_standby(w->view);
+    if (t != NULL)
+        w->sum.topics += topo_setting_digest(t->name, t->configs) * (t->partitions + index);
+    w->sum.starts += (uint64_t)state->start;
+}
+
+struct tier_digest tier_digest_of(struct tiering *t)
+{
+    struct digest_walk w = {.view = topology_pin(t->server->topology)};
+
+    topo_each_tier_state(w.view, add_to_digest, &w);
+    topology_unpin(t->server->topology);
+    return w.sum;
+}
+
+uint32_t tiering_grace_s(const struct tiering *t)
+{
+    return (uint32_t)(CONFIG_GET(t->server->config, s3_deletion_grace_ms) / 1000);
 }
 
 /* ---- on the leader ---- */
@@ -87,12 +88,11 @@ bool tiering_is_active(struct tiering *t)
            server_has_majority(s);
 }
 
-bool tiering_may_delete(struct tiering *t)
+bool tiered_has_gap(const struct tiered *p)
 {
-    bool may = links_hold_reason(t->server, topology_pin(t->server->topology)) == NULL;
+    int64_t local_start = log_start(stream_log(p->stream));
 
-    topology_unpin(t->server->topology);
-    return may;
+    return p->state.generation != 0 && p->state.end < local_start && stream_start(p->stream) < local_start;
 }
 
 /* A role can lag behind the view, whose state may then be that of the next leader. */
@@ -109,11 +109,10 @@ static bool leads(struct server *s, const struct topology *v, uint32_t home)
            partition_token_holds((struct partition_token){p, TO_RETAIN, record->epoch});
 }
 
-static struct stream_retention retention_of(const struct config *cfg, const struct topo_topic *t,
-                                            const char *ms, const char *bytes)
+static struct stream_retention local_retention(const struct config *cfg, const struct topo_topic *t)
 {
-    return (struct stream_retention){.max_age_ms = kafka_topic_number(cfg, t, ms),
-                                     .max_bytes = kafka_topic_number(cfg, t, bytes)};
+    return (struct stream_retention){.max_age_ms = kafka_topic_number(cfg, t, "local.retention.ms"),
+                                     .max_bytes = kafka_topic_number(cfg, t, "local.retention.bytes")};
 }
 
 /* Returns NULL unless this node leads it. */
@@ -127,11 +126,8 @@ static const struct topo_topic *read_as_leader(struct tiered *p, const struct to
         return NULL;
     (void)read_state(p, v, t->name);
     p->uploads = topo_topic_uploads(t);
-    p->discards = topo_topic_discards_remote(t);
-    p->total = topo_topic_drops_old_records(t) ? retention_of(s->config, t, "retention.ms", "retention.bytes")
-                                               : unlimited;
-    p->local =
-        p->uploads ? retention_of(s->config, t, "local.retention.ms", "local.retention.bytes") : unlimited;
+    p->total = topo_topic_drops_old_records(t) ? kafka_topic_retention(s->config, v, t) : unlimited;
+    p->local = p->uploads ? local_retention(s->config, t) : unlimited;
     return t;
 }
 
@@ -233,16 +229,4 @@ void tier_state_trim(struct tier_state *state, int64_t start)
         state->bytes = 0;
         state->max_timestamp = -1;
     }
-}
-
-void tiered_close_gap(struct tiered *p)
-{
-    int64_t local_start = log_start(stream_log(p->stream));
-
-    if (p->state.end >= local_start || stream_start(p->stream) >= p->state.end)
-        return;
-    tier_state_set_end(&p->state, local_start);
-    p->state.sequence += UINT32_MAX; /* above those of the unknown objects */
-    p->state.last_object = 0;
-    p->state.max_timestamp = MAX_OF(p->state.max_timestamp, clock_wall_ms());
 }

@@ -4,11 +4,12 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "cluster/topology/identity.h"
 #include "metrics/prometheus_format.h"
 #include "protocols/kafka/tiered_configs.h"
 #include "server/tiering/private.h"
 
-enum { WRITE_PROBE_US = 600000000, UNREACHABLE_US = 10000000 };
+enum { WRITE_PROBE_US = 600000000, UNREACHABLE_US = 10000000, ABANDONED_S = 2 * 86400 };
 
 void tiering_report(struct tiering *t, enum tier_operation operation, struct buf *why)
 {
@@ -176,10 +177,38 @@ static int probe(struct tiering *t, struct buf *finding)
     return err;
 }
 
+/* A cluster renews its claim every hour. */
+static bool find_abandoned_claim(struct tiering *t, struct buf *finding, bool *ret_has_tombstones)
+{
+    struct claims claims = {0};
+    struct buf ignored = {0};
+
+    if (t->has_states && claims_list(t->s3, &claims, &ignored) == 0) {
+        for (size_t i = 0; i < claims.count && finding->len == 0; i++) {
+            const struct claim *c = &claims.items[i];
+            char name[CLAIM_NAME_BYTES], cluster[33];
+
+            *ret_has_tombstones |= c->name.kind == CLAIM_TOMBSTONE && claim_is_in_force(&claims, c);
+            if (c->name.kind != CLAIM_CLUSTER || c->ends_s != INT64_MAX ||
+                claims.now_s - c->written_s < ABANDONED_S)
+                continue;
+            identity_hex(c->name.cluster_id, cluster);
+            buf_printf(
+                finding,
+                "cluster %s has not renewed its claim %s for %lld days, so its objects are not deleted",
+                cluster, claim_short_name(&c->name, name), (long long)(claims.now_s - c->written_s) / 86400);
+        }
+    }
+    claims_fini(&claims);
+    buf_fini(&ignored);
+    return finding->len != 0;
+}
+
 /* Returns the advice. */
 static const char *diagnose(struct tiering *t, struct buf *finding)
 {
     struct topic_check topics = {t->server, topology_pin(t->server->topology), finding};
+    bool has_tombstones = false;
 
     topo_each_topic(topics.view, check_topic, &topics);
     topology_unpin(t->server->topology);
@@ -187,12 +216,21 @@ static const char *diagnose(struct tiering *t, struct buf *finding)
         return "correct the topic's configs, the brokers' defaults or the s3 options";
     if (probe(t, finding) != 0)
         return "uploads and reads of old records wait: check the s3 options, the credentials and the clock";
+    if (tier_history_problem(t, finding))
+        return "a promotion would lack these records: give this standby its source's bucket and prefix, or a "
+               "replica";
     if (tiering_recent_failure(t->server, finding))
         buf_put_str(finding, ", a moment ago");
     tiered_each(t, 0, 1, check_catalog, finding);
     if (finding->len != 0)
         return "the affected reads and uploads are retried; see the server log if this persists";
+    if (find_abandoned_claim(t, finding, &has_tombstones))
+        return "if that cluster is gone, restore what you need with gomsgctl tier restore, and run tier "
+               "release CLAIM";
     buf_printf(finding, "the bucket %s can be listed, written and read", t->server->config->s3_bucket);
+    if (has_tombstones)
+        buf_put_str(finding,
+                    "; deleted records stay there for s3.deletion_grace, or until gomsgctl tier erase");
     return "";
 }
 

@@ -9,7 +9,7 @@ static bool tier_range(struct remote_tier *tier, const struct stream *s, struct 
     if (GM_LIKELY(!tiering_of(tier)->has_states) || !tiered_init(&p, tiering_of(tier), s))
         return false;
     *ret = (struct remote_range){p.state.start, p.state.end, p.state.max_timestamp,
-                                 tiered_own_index(&p) != p.state.writer};
+                                 tiered_own_index(&p) != p.state.writer, tiered_may_be_outdated(&p)};
     return true;
 }
 
@@ -23,6 +23,7 @@ int tiering_open(struct server *s) NO_THREAD_SAFETY_ANALYSIS
         (struct remote_tier){tier_range, tier_read, tier_skip_older, tier_expired_end, tier_store_start};
     t->server = s;
     mutex_init(&t->lock);
+    mutex_init(&t->claim_lock);
     cond_init_monotonic(&t->loaded);
     list_init(&t->cache);
     service_thread_init(&t->retention, "tier-retention", tier_retention_round, t);
@@ -49,7 +50,7 @@ void tiering_follow(struct server *s, const struct topology *next)
 {
     struct tiering *t = s->tiering;
 
-    if (!t->has_states && topo_has_tier_states(next, 0))
+    if (!t->has_states && (topo_has_tier_states(next, 0) || topo_config(next, TIER_CLAIM_SETTING).len != 0))
         t->has_states = true;
     if (!t->started && (t->has_states || t->s3 != NULL))
         t->started = service_thread_wake(&t->retention);
@@ -86,6 +87,7 @@ void tiering_free(struct server *s)
     catalogs_drop_unused(t, UINT64_MAX);
     s3_close(t->s3);
     pthread_cond_destroy(&t->loaded);
+    mutex_fini(&t->claim_lock);
     mutex_fini(&t->lock);
     mem_free(t);
 }

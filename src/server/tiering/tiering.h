@@ -1,4 +1,4 @@
-/* Tiered topics: uploads, remote reads, retention and the collection of orphans
+/* Tiered topics: uploads, remote reads, retention and the deletion of objects
  * (docs/internals/tiered-topics.md). */
 #ifndef GM_SERVER_TIERING_TIERING_H
 #define GM_SERVER_TIERING_TIERING_H
@@ -12,6 +12,18 @@ void tiering_stop(struct server *s);
 void tiering_free(struct server *s); /* after the background threads */
 /* Before a view is published. */
 void tiering_follow(struct server *s, const struct topology *next);
+
+/* ---- history_check.c ---- */
+/* On a standby: whether this node has found the remote records of all topics in its bucket. Waits a while for a
+ * running check. Not on a worker. */
+int tiering_await_history(struct server *s, struct buf *why);
+
+/* ---- subcommands.c, restore_topic.c ---- */
+admin_handler admin_tier_list, admin_tier_claims, admin_tier_restore, admin_tier_release, admin_tier_erase;
+
+/* ---- backup_claims.c: the steps claim, objects and release of cluster/backup/protocol.h ---- */
+/* ERR_SYNTAX, with no answer: it is another step. */
+int tiering_backup_step(struct server *s, unsigned argc, const struct slice *argv, struct buf *answer);
 
 /* ---- status.c: any thread but a worker ---- */
 

@@ -1,4 +1,4 @@
-/* Uploads the next object of each topic partition in turn, and deletes those that are no longer needed. */
+/* Uploads the next object of each topic partition in turn, and drops the local records. */
 #include <sched.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -9,7 +9,7 @@
 #include "log/topic_compaction.h"
 #include "server/tiering/private.h"
 
-enum { READ_BYTES = 256 << 10, DELETES_PER_TURN = 16, NICE = 10, REFUSED_US = 10000000 };
+enum { READ_BYTES = 256 << 10, NICE = 10, REFUSED_US = 10000000 };
 
 /* ---- building an object ---- */
 
@@ -80,7 +80,9 @@ static int build_object(const struct tiered *p, int64_t end, struct buf *out, st
     log_cursor_fini(&b.cursor);
     object_put_index(out, ret, b.blocks);
     ret->end = ret->next;
+    ret->uploaded_ms = clock_wall_ms();
     ret->bytes = (uint32_t)out->len;
+    ret->crc = crc32c(0, out->data, out->len);
     if (log_start(stream_log(p->stream)) > ret->base) /* its aborted transactions may have been forgotten */
         return ERR_OFFSET_RANGE;
     return err == 0 && out->len > OBJECT_BYTES_MAX ? ERR_TOO_LARGE : err;
@@ -88,40 +90,74 @@ static int build_object(const struct tiered *p, int64_t end, struct buf *out, st
 
 /* ---- uploading ---- */
 
-/* The state names a directory before it has objects, so that the collector keeps them. */
+/* The state names a directory before it has objects, so that the cluster's claim covers them. */
 static int prepare_state(struct tiered *p, void *why)
 {
     struct tier_state *s = &p->state;
     int64_t local_start = log_start(stream_log(p->stream));
+    int changed;
 
-    if (!p->uploads)
+    if (!p->uploads || tiered_has_gap(p))
         return ERR_CANCELLED;
-    if (s->generation != 0 && s->writer == tiered_own_index(p) && s->end >= local_start)
-        return 0;
-    if (s->generation == 0)
-        *s = (struct tier_state){.generation = tier_random_id()};
-    if (tiered_own_index(p) < 0 && s->owner_count == TIER_OWNERS_MAX) {
-        buf_printf(why, "topic %s has objects of %d clusters, which is the limit", p->topic, TIER_OWNERS_MAX);
-        return ERR_LIMIT;
+    if (s->generation == 0) {
+        *s = (struct tier_state){
+            .generation = tier_random_id(), .lineage = tier_random_id(), .owner_count = 1};
+        memcpy(s->owners[0], p->cluster_id, sizeof(p->cluster_id));
+        tier_state_trim(s, local_start);
+        return 1;
     }
-    if (tiered_own_index(p) < 0)
-        memcpy(s->owners[s->owner_count++], p->cluster_id, sizeof(p->cluster_id));
-    tiered_close_gap(p);
-    s->writer = (uint8_t)tiered_own_index(p);
-    s->lineage = tier_random_id(); /* the other cluster may continue with objects of its own */
-    tier_state_trim(s, s->end < local_start ? local_start : s->start);
+    changed = tiered_take_over(p, why);
+    if (changed < 0 || s->end >= local_start)
+        return changed;
+    tier_state_trim(s, local_start);
     return 1;
 }
 
+/* For an upload that no state can ever refer to. */
+static void delete_upload(const struct tiered *p, const struct tier_object *o)
+{
+    struct tier_place place = tiered_place(p);
+    struct buf key = {0}, ignored = {0};
+
+    if (s3_delete(p->tiering->s3, object_manifest_key(p->state.generation, o->id, &key), &ignored) == 0)
+        (void)s3_delete(p->tiering->s3, object_key(&place, o->owner, o, &key), &ignored);
+    buf_fini(&key);
+    buf_fini(&ignored);
+}
+
+static void copy_catalog(struct tier_objects *out, void *tiered)
+{
+    const struct tiered *p = tiered;
+    struct tiering *t = p->tiering;
+    const struct catalog *c;
+
+    mutex_lock(&t->lock);
+    c = catalogs_find(t, p);
+    for (size_t i = c != NULL ? c->first : 0; c != NULL && i < c->live.count; i++)
+        tier_objects_add(out, &c->live.items[i]);
+    mutex_unlock(&t->lock);
+}
+
+static int put_manifest(struct tiered *p, const struct tier_object *o, struct buf *why)
+{
+    struct buf producers = {0};
+    int err;
+
+    stream_put_producers(p->stream, o->next, &producers);
+    err = object_manifest_write(p->tiering->s3, &p->state, o, copy_catalog, p, buf_slice(&producers), why);
+    buf_fini(&producers);
+    return err;
+}
+
 /* Reading the index back also shows that this node may read and decrypt the object. */
-static int put_and_verify(struct uploader *u, const struct tiered *p, const struct tier_object *o,
-                          struct buf *why)
+static int put_and_verify(struct uploader *u, struct tiered *p, const struct tier_object *o, struct buf *why)
 {
     struct s3 *s3 = p->tiering->s3;
     struct slice body = buf_slice(&u->object);
     size_t len = object_index_bytes(o);
     struct buf key = {0}, index = {0};
-    int err = s3_put(s3, tiered_key(p, o->owner, o, &key), body, why);
+    struct tier_place place = tiered_place(p);
+    int err = s3_put(s3, object_key(&place, o->owner, o, &key), body, why);
     bool stored = err == 0;
 
     if (stored)
@@ -130,11 +166,12 @@ static int put_and_verify(struct uploader *u, const struct tiered *p, const stru
         buf_printf(why, "the object %s differs from what was uploaded", s3_text(&key));
         err = ERR_CORRUPT;
     }
-    if (stored && err != 0 &&
-        err != ERR_TIMEOUT) { /* each attempt would leave an object, or a version of one */
-        (void)s3_delete(s3, s3_text(&key), &index);
+    if (err == 0)
+        err = put_manifest(p, o, why);
+    if (stored && err != 0) /* each attempt would leave an object */
+        delete_upload(p, o);
+    if (stored && err != 0 && err != ERR_TIMEOUT) /* or a version of one */
         u->resume_us = clock_mono_us() + REFUSED_US;
-    }
     buf_fini(&key);
     buf_fini(&index);
     return err;
@@ -169,7 +206,8 @@ static int upload_next(struct uploader *uploader, struct tiered *p, int64_t end,
     struct tiering *t = p->tiering;
     struct upload u = {.lineage = p->state.lineage};
     size_t cap = uploader->object.cap;
-    int err = build_object(p, end, &uploader->object, &u.object);
+    int err = build_object(p, stream_object_end(p->stream, p->state.end, end), &uploader->object, &u.object);
+    struct tiered before;
     struct catalog *c;
 
     engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, (int64_t)(uploader->object.cap - cap));
@@ -177,13 +215,17 @@ static int upload_next(struct uploader *uploader, struct tiered *p, int64_t end,
         buf_printf(why, "cannot read partition %u of topic %s: %s", p->index, p->topic, err_text(err));
     if (err == 0)
         err = put_and_verify(uploader, p, &u.object, why);
-    if (err == 0)
-        err = tiered_update(p, add_object, &u);
+    if (err != 0)
+        return err;
+    before = *p;
+    err = tiered_update(p, add_object, &u);
+    if (err == ERR_CANCELLED || err == ERR_NOT_LEADER) /* it was not proposed */
+        delete_upload(&before, &u.object);
     if (err != 0)
         return err;
     t->uploaded_bytes += u.object.bytes;
     mutex_lock(&t->lock);
-    c = catalogs_find(t, &p->state);
+    c = catalogs_find(t, p);
     if (c != NULL && c->sequence == u.object.sequence)
         catalog_append(c, &u.object);
     mutex_unlock(&t->lock);
@@ -191,61 +233,50 @@ static int upload_next(struct uploader *uploader, struct tiered *p, int64_t end,
     return 0;
 }
 
-/* ---- deleting ---- */
-
-static bool take_garbage(const struct tiered *p, struct tier_object *ret)
+static int load_catalog(const struct tiered *p, struct buf *why)
 {
-    struct tiering *t = p->tiering;
-    struct catalog *c;
-    bool found;
-
-    mutex_lock(&t->lock);
-    c = catalogs_find(t, &p->state);
-    found = c != NULL && c->garbage.count != 0;
-    if (found)
-        *ret = c->garbage.items[--c->garbage.count];
-    mutex_unlock(&t->lock);
-    return found;
+    return p->state.generation == 0 || catalogs_is_current(p) ? 0 : catalogs_load(p, why);
 }
 
-static int delete_garbage(struct uploader *u, const struct tiered *p, struct buf *why)
+static int upload_if_due(struct uploader *u, struct tiered *p, struct buf *why)
 {
-    struct tier_object o;
-    struct buf key = {0};
-    int err = 0, count = 0;
+    int64_t end = p->uploads ? stream_upload_end(p->stream, &p->local, clock_wall_ms()) : 0;
+    int err;
 
-    if (!p->tiering->may_delete || !tiering_may_delete(p->tiering))
+    if (end <= MAX_OF(p->state.end, log_start(stream_log(p->stream))))
         return 0;
-    for (; err == 0 && count < DELETES_PER_TURN && take_garbage(p, &o); count++) {
-        CHECK(o.owner == tiered_own_index(p));
-        err = s3_delete(p->tiering->s3, tiered_key(p, o.owner, &o, &key), why);
-    }
-    u->has_more |= err == 0 && count == DELETES_PER_TURN;
-    buf_fini(&key);
+    err = tiered_update(p, prepare_state, why);
+    if (err == 0)
+        err = load_catalog(p, why);
+    if (err == 0) /* with a wrong bucket or prefix, the other nodes would not find the upload */
+        err = catalogs_check(p, p->state.start, ALL_MISSING, why);
+    if (err == 0 && end > p->state.end && clock_mono_us() >= u->resume_us)
+        err = upload_next(u, p, end, why);
     return err;
 }
 
 static void take_turn(struct tiered *p, void *uploader)
 {
-    int64_t end = p->uploads ? stream_upload_end(p->stream, &p->local, clock_wall_ms()) : 0;
-    bool is_due = end > MAX_OF(p->state.end, log_start(stream_log(p->stream)));
     struct buf why = {0};
-    int err = is_due ? tiered_update(p, prepare_state, &why) : 0;
+    int err = tiered_lost_its_log(p) ? tiered_restart_log(p, &why) : 0;
 
-    if (err == 0 && p->state.generation != 0 && !catalogs_is_current(p))
-        err = catalogs_load(p, &why);
-    if (err == 0 && is_due) /* with a wrong bucket or prefix, the other nodes would not find the upload */
-        err = catalogs_check(p, p->state.start, ALL_MISSING, &why);
-    if (err == 0 && is_due && end > p->state.end &&
-        clock_mono_us() >= ((struct uploader *)uploader)->resume_us)
-        err = upload_next(uploader, p, end, &why);
+    if (err == 0)
+        err = load_catalog(p, &why);
+    if (err == 0 && tiered_has_gap(p) && (err = tiered_close_gap(p, &why)) == 0)
+        err = load_catalog(p, &why);
+    if (err == 0) {
+        struct tiered before = *p;
+
+        err = upload_if_due(uploader, p, &why);
+        tiering_report(p->tiering, TIER_UPLOAD, &why);
+        if (err != 0) /* also then, because the bucket may be full */
+            *p = before;
+        if (err != ERR_TIMEOUT && p->state.generation != 0 && tiered_drop_local(p, &why) != 0)
+            err = ERR_AGAIN;
+    }
     if (err != 0)
         catalogs_doubt(p);
     tiering_report(p->tiering, TIER_UPLOAD, &why);
-    /* Also after a failure, because the bucket may be full. */
-    if (err != ERR_TIMEOUT && delete_garbage(uploader, p, &why) != 0)
-        catalogs_doubt(p);
-    tiering_report(p->tiering, TIER_DELETE, &why);
 }
 
 uint64_t tier_upload_round(void *uploader)

@@ -119,6 +119,13 @@ static uint64_t pace_ms(const struct pump *p)
     return MIN_OF(PACE_FACTOR * took_us / 1000, (uint64_t)PACE_MAX_MS);
 }
 
+/* The progress is valid for this log, so the default retention may delete the records below it. */
+static void confirm_progress(struct pump *p)
+{
+    p->placed = true;
+    stream_set_sink_progress(p->stream, p->progress.next.offset);
+}
+
 static void advance(struct pump *p)
 {
     int err = p->err != 0 ? p->err : store_progress(p);
@@ -134,7 +141,7 @@ static void advance(struct pump *p)
                    "topic=%s index=%u offsets=%" PRIu64, p->topic, p->place.index, lost);
     io_timer_start(p->all->worker, &p->timer, pace_ms(p), 0);
     p->progress = p->window.progress;
-    p->placed = true;
+    confirm_progress(p);
     p->waits = 0;
     backoff_reset(&p->retry);
     drop_window(p);
@@ -273,7 +280,7 @@ static void read_done(struct bg_job *job)
     } else if (p->err != 0) {
         back_off(p, p->err);
     } else if (after->offset == p->progress.next.offset && after->epoch == p->progress.next.epoch) {
-        p->placed = true;
+        confirm_progress(p);
         back_off(p, 0);
     } else {
         secure(p);

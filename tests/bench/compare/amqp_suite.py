@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from bench_report import Row, Sample, measure_row, titled
-from bench_servers import Server, Settings, accepts, free_port, gomsg
+from bench_servers import Server, Settings, accepts, free_port, gomsg_builds
 from java_tools import Tools, java_tools
 from peer_packages import class_path, conda_prefix
 
@@ -99,9 +99,9 @@ def messages(settings: Settings) -> Iterator[Row]:
     warm_up, seconds = (max(5, int(s * settings.scale)) for s in (WARM_UP_S, RUN_S))
     with java_tools(class_path(settings.peers, "perftest"), "AmqpTools.java") as tools:
         for nodes in settings.sizes:
-            with rabbitmq(prefix, nodes) as peer, gomsg(settings, "amqp", nodes) as ours:
+            with rabbitmq(prefix, nodes) as peer, gomsg_builds(settings, "amqp", nodes) as ours:
                 measure(tools, COMMON[0], warm_up, peer)
                 for load in (load for load in LOADS[nodes] if settings.rows.search(load.title)):
                     yield measure_row(
-                        titled(load.title, nodes), [ours, peer], 1, partial(measure, tools, load, seconds)
+                        titled(load.title, nodes), [*ours, peer], 1, partial(measure, tools, load, seconds)
                     )

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from bench_servers import Server
+from bench_servers import BASELINE, Server
 
 CHARTED = {"redis": "Valkey 9 or Redis 8, whichever is better", "kafka": "Kafka 4", "amqp": "RabbitMQ 4"}
 SATURATED = 0.85  # of the available CPU time
@@ -55,10 +55,12 @@ def print_row(cells: dict[str, str], heading: str | None) -> None:
 def write_table(folder: Path, suite: str, rows: Iterable[Row]) -> None:
     results: list[dict[str, object]] = []
     for title, samples in rows:
-        ours, *peers = samples.values()
+        ours, *peers = (sample for name, sample in samples.items() if name != BASELINE)
         ratio = ours.cost / min(peer.cost for peer in peers)
         cells = {"workload": title} | {name: figure(sample.cost) for name, sample in samples.items()}
         cells["ratio"] = f"**{ratio:.2f}**" if ratio > 1 else f"{ratio:.2f}"
+        if BASELINE in samples:
+            cells["ratio to baseline"] = f"{ours.cost / samples[BASELINE].cost:.2f}"
         if ours.rate:
             rate_ratio = ours.rate / max(peer.rate for peer in peers)
             cells["GoMsg, per second"] = figure(ours.rate)

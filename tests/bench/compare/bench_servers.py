@@ -12,11 +12,12 @@ import time
 import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 SERVER_CPU, LOAD_CPU = sorted(os.sched_getaffinity(0))[:2]
 START_TIMEOUT_S = 300
+BASELINE = "GoMsg, baseline"
 _ports = itertools.count(18000)
 _server_cpus = {SERVER_CPU}
 
@@ -28,6 +29,7 @@ class Settings:
     sizes: list[int]
     rows: re.Pattern[str]
     scale: float
+    baseline: Path | None = None  # another build of GoMsg
 
 
 @contextlib.contextmanager
@@ -139,16 +141,19 @@ PEER_DURABILITY = ["--kv.ack=leader", "--log.ack_level=quorum", "--amqp.early_tr
 
 
 @contextlib.contextmanager
-def gomsg(settings: Settings, protocol: str, nodes: int, *options: str, with_link: bool = False) -> Iterator[Server]:
+def gomsg(
+    settings: Settings, protocol: str, nodes: int, *options: str, with_link: bool = False, default_acks: bool = False
+) -> Iterator[Server]:
     with Server("GoMsg") as server:
         members = [{name: free_port() for name in ("resp", "kafka", "amqp", "cluster", "http")} for _ in range(nodes)]
         server.port, server.protocol_ports = members[0][protocol], members[0]
         if nodes > 1 or with_link:
             options += ("--cluster.seeds=" + ",".join(f"127.0.0.1:{ports['cluster']}" for ports in members),)
+            options += ("--security.allow_unauthenticated=true",)  # no encryption between nodes, like the peers
         for i, ports in enumerate(members):
             own = [f"--{name}.listen=127.0.0.1:{port}" for name, port in ports.items()]
             own += [f"--node.data_dir=n{i}", f"--node.name=n{i}", "--node.threads=1"]
-            own += [*PEER_DURABILITY, f"--node.machine=n{i}"]
+            own += [*(() if default_acks else PEER_DURABILITY), f"--node.machine=n{i}"]
             if with_link:
                 server.link_port = free_port()
                 own.append(f"--cluster.link_listen=127.0.0.1:{server.link_port}")
@@ -158,3 +163,21 @@ def gomsg(settings: Settings, protocol: str, nodes: int, *options: str, with_lin
         health = [str(settings.build / "gomsgctl"), "-s", f"127.0.0.1:{members[0]['resp']}", "cluster", "health"]
         server.wait_until(lambda: subprocess.run(health, capture_output=True).returncode == 0)
         yield server
+
+
+@contextlib.contextmanager
+def gomsg_builds(
+    settings: Settings, protocol: str, nodes: int, *options: str, default_acks: bool = False
+) -> Iterator[list[Server]]:
+    """The build under test, and the baseline if there is one."""
+    with contextlib.ExitStack() as stack:
+        servers = [
+            stack.enter_context(
+                gomsg(replace(settings, build=build), protocol, nodes, *options, default_acks=default_acks)
+            )
+            for build in (settings.build, settings.baseline)
+            if build is not None
+        ]
+        for server in servers[1:]:
+            server.name = BASELINE
+        yield servers

@@ -39,6 +39,7 @@ def main() -> None:
     parser.add_argument("suites", nargs="*", help=f"{', '.join(NAMES)} (default: all)")
     parser.add_argument("--build", type=Path, default=Path(), help="the directory with gomsgd")
     parser.add_argument("--peers", type=Path, help="where the other servers are installed (default: BUILD/peers)")
+    parser.add_argument("--baseline", type=Path, help="another build to measure too, except in link and stack")
     parser.add_argument("--nodes", type=int, choices=(1, 3), help="only this cluster size")
     parser.add_argument("--rows", type=re.compile, default="", help="only rows that match this regular expression")
     parser.add_argument("--scale", type=float, default=1, help="multiplies operation counts and warm-up times")
@@ -47,7 +48,8 @@ def main() -> None:
         parser.error(f"unknown suite: {', '.join(unknown)}")
     build = args.build.resolve()
     sizes = [args.nodes] if args.nodes else [1, 3]
-    settings = Settings(build, (args.peers or build / "peers").resolve(), sizes, args.rows, args.scale)
+    peers = (args.peers or build / "peers").resolve()
+    settings = Settings(build, peers, sizes, args.rows, args.scale, args.baseline and args.baseline.resolve())
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.sched_setaffinity(0, {LOAD_CPU})
     results = build / "bench-results"

@@ -16,8 +16,9 @@ Tools = Callable[[str], Iterator[str]]
 def java_tools(class_path: str, source: str) -> Iterator[Tools]:
     """Yields a function that sends a command line to the Java program and iterates over its output lines."""
     heap = ["-Xms512m", "-Xmx512m", "-XX:+UseSerialGC"]
+    options = ["-Duser.language=en", "--enable-native-access=ALL-UNNAMED"]  # loading lz4 would print a warning
     process = subprocess.Popen(
-        ["java", *heap, "-Duser.language=en", "-cp", class_path, str(Path(__file__).with_name(source))],
+        ["java", *heap, *options, "-cp", class_path, str(Path(__file__).with_name(source))],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

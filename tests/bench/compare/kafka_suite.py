@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from bench_report import Row, Sample, medians, titled
-from bench_servers import Server, Settings, accepts, free_port, gomsg
+from bench_servers import Server, Settings, accepts, free_port, gomsg_builds
 from java_tools import Tools, java_tools
 from peer_packages import class_path
 
@@ -215,13 +215,13 @@ def compare(settings: Settings, tools: Tools, peer: Server, scenarios: list[Scen
             break
     for default_fsync, group in itertools.groupby(scenarios, lambda scenario: scenario.default_fsync):
         options = [] if default_fsync else ["--kafka.standalone_fsync=false"]
-        with gomsg(settings, "kafka", nodes, "--kafka.group_initial_rebalance_delay=0", *options) as ours:
+        with gomsg_builds(settings, "kafka", nodes, "--kafka.group_initial_rebalance_delay=0", *options) as ours:
             for scenario in group:
                 rounds = [
-                    {s.name: run_round(settings, tools, s, scenario) for s in (ours, peer)}
+                    {s.name: run_round(settings, tools, s, scenario) for s in (*ours, peer)}
                     for _ in range(scenario.rounds)
                 ]
-                for step in rounds[0][ours.name]:
+                for step in rounds[0][peer.name]:
                     samples = {name: medians(result[name][step] for result in rounds) for name in rounds[0]}
                     yield Row(titled(f"{step} {scenario.load.title}", nodes), samples)
 

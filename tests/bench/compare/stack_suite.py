@@ -1,21 +1,21 @@
 """Three GoMsg nodes beside Valkey with two replicas, three Kafka brokers and three RabbitMQ nodes, at fixed rates.
 
-The sides run one after the other, because idle servers also use the cores and the disk. A row with one load counts
-the CPU time of the server that receives it. Disk bytes are those of the whole device. A node of the peers is one
-process of each server that is counted.
+GoMsg runs at the peers' durability, and again with its default ack levels. The sides run one after the other, because
+idle servers also use the cores and the disk. A row with one load counts the CPU time of the server that receives it.
+Disk bytes are those of the whole device. A node of the peers is one process of each server that is counted.
 """
 
 import contextlib
 import json
 import os
 import re
-import socket
 import statistics
 import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from amqp_suite import rabbitmq
@@ -24,7 +24,7 @@ from bench_servers import Server, Settings, gomsg, shared_cores
 from java_tools import Tools, java_tools
 from kafka_suite import kafka
 from peer_packages import class_path, conda_prefix
-from redis_suite import redis_peer
+from redis_suite import PRIMARY_MODE, primary_port, redis_peer
 
 NODES, ROUNDS, RUN_S, IDLE_S = 3, 3, 10, 2
 RATES = {"Redis": 1000, "Kafka": 1000, "AMQP": 200}
@@ -43,12 +43,10 @@ class Side:
 
 
 @contextlib.contextmanager
-def our_side(settings: Settings) -> Iterator[Side]:
-    with gomsg(settings, "resp", NODES, "--resp.mode=primary", "--resp.sentinel_port=0") as server:
-        with socket.create_connection(("127.0.0.1", server.port)) as connection:
-            connection.sendall(b"SENTINEL get-master-addr-by-name mymaster\r\n")
-            primary = int(connection.recv(1024).split()[-1])
-        ports = {"Redis": primary, "Kafka": server.protocol_ports["kafka"], "AMQP": server.protocol_ports["amqp"]}
+def our_side(settings: Settings, default_acks: bool = False) -> Iterator[Side]:
+    with gomsg(settings, "resp", NODES, *PRIMARY_MODE, default_acks=default_acks) as server:
+        listeners = server.protocol_ports
+        ports = {"Redis": primary_port(server), "Kafka": listeners["kafka"], "AMQP": listeners["amqp"]}
         yield Side(dict.fromkeys(RATES, server), ports, 40)  # for the clients' JVM
 
 
@@ -61,6 +59,9 @@ def peer_side(settings: Settings) -> Iterator[Side]:
     ):
         servers = {"Redis": valkey, "Kafka": brokers, "AMQP": rabbit}
         yield Side(servers, {name: server.port for name, server in servers.items()}, 150)
+
+
+OUR_SIDES = {"GoMsg": our_side, "defaults": partial(our_side, default_acks=True)}
 
 
 def disk_bytes(folder: Path) -> int:
@@ -150,10 +151,12 @@ def measure_side(settings: Settings, tools: Tools, side: Side, titles: list[str]
 
 def print_workload(title: str, rounds: dict[str, list[Figures]]) -> None:
     medians = {side: {name: statistics.median(r[name] for r in rs) for name in rs[0]} for side, rs in rounds.items()}
-    for i, (name, ours) in enumerate(medians["GoMsg"].items()):
-        theirs = medians["peers"][name]
-        ratio = "" if theirs <= 0 else f"**{ours / theirs:.2f}**" if ours > theirs else f"{ours / theirs:.2f}"
-        cells = {"median": name, "GoMsg": figure(ours), "peers": figure(theirs), "ratio": ratio}
+    for i, (name, theirs) in enumerate(medians["peers"].items()):
+        cells = {"median": name, "peers": figure(theirs)}
+        for side in OUR_SIDES:
+            ours = medians[side][name]
+            ratio = "" if theirs <= 0 else f"**{ours / theirs:.2f}**" if ours > theirs else f"{ours / theirs:.2f}"
+            cells |= {side: figure(ours), f"{side} / peers": ratio}
         print_row(cells, None if i else f"stack: {title}")
     if short := [side for side, m in medians.items() if m[BUSY] >= 100 * SATURATED or m[WAITING] >= WAITING_MAX]:
         print(f"\nShort of CPU, so more cores would lower the latency: {', '.join(short)}.")
@@ -166,7 +169,7 @@ def compare(settings: Settings, results: Path) -> None:
     jars = ":".join(class_path(settings.peers, name) for name in ("kafka4", "perftest"))
     sides = {}
     with shared_cores(), java_tools(jars, "StackLoad.java") as tools:
-        for name, start in (("GoMsg", our_side), ("peers", peer_side)):
+        for name, start in (*OUR_SIDES.items(), ("peers", peer_side)):
             print(f"stack: starting {name}", file=sys.stderr)
             with start(settings) as side:
                 print(f"stack: warming up and measuring {name}", file=sys.stderr)

@@ -260,7 +260,7 @@ def an_expiration_may_have_a_sign_and_zeros():
 
 
 @test
-def a_new_secret_cancels_the_consumers_that_lost_access():
+def consumers_that_lose_access_are_cancelled_and_can_still_settle():
     told = shortstr("capabilities") + b"F" + longstr(shortstr("consumer_cancel_notify") + b"t\1")
     with formed() as cluster:
         far, _, (node, _) = roles(cluster)
@@ -273,13 +273,13 @@ def a_new_secret_cancels_the_consumers_that_lost_access():
         c.qos(5)
         lost = {shortstr(c.consume(queue)) + b"\1" for queue in (far, near, "stream")}
         c.consume("kept")
-        node.ctl("permission", "set", "ada", "/", ".*", ".*", "^kept$")
-        eventually(lambda: closing_text(lambda: probe.get("empty")))
         for queue in (far, near):
             root.publish(queue, b"before")
             assert c.delivery()[2] == b"before"
-        c.method(0, 10, 70, longstr("s3cret") + shortstr(""))
+        node.ctl("permission", "set", "ada", "/", ".*", ".*", "^kept$")
+        eventually(lambda: closing_text(lambda: probe.get("empty")))
         assert {c.expect(60, 30) for _ in lost} == lost
+        c.method(0, 10, 70, longstr("s3cret") + shortstr(""))
         c.expect(10, 71)
         c.ack(2, multiple=True)
         eventually(lambda: all(root.declare(queue)[1:] == (0, 0) for queue in (far, near)))

@@ -72,8 +72,11 @@ def changes_at_the_source_follow():
             api("PUT", "/permissions/shop/eu", {"configure": "^$", "write": ".*", "read": "^$"})
             assert access_of(move.cut_over())["copied"]["users"] == 6
         assert user_names(target) == ["app", "chief", "eu"] and Api(target.ports["http"], "app", "new").get("/whoami")
-        for listing in "permission list", "permission list-topic", "limit list":
+        for listing in "permission list", "limit list":
             assert Admin(target)(listing) == Admin(source)(listing), listing
+        # This source allows no routing key after the deletion, which it exports as empty patterns.
+        assert [(p["user"], p["write"], p["read"]) for p in Admin(target)("permission list-topic")] == [("eu", "", "")]
+        assert amqp_rights(target, "eu") == amqp_rights(source, "eu")
 
 
 @test

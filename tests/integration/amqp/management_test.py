@@ -36,9 +36,8 @@ def begun(node, api, line, length, more=""):
     """A socket that has sent the head of a request."""
     s = socket.create_connection(("127.0.0.1", node.ports["http"]), timeout=30)
     login = api.login["Authorization"]
-    s.sendall(
-        f"{line} HTTP/1.1\r\nHost: h\r\nAuthorization: {login}\r\nContent-Length: {length}\r\n{more}\r\n".encode()
-    )
+    headers = f"Host: localhost\r\nAuthorization: {login}\r\nContent-Length: {length}\r\n{more}"
+    s.sendall(f"{line} HTTP/1.1\r\n{headers}\r\n".encode())
     return s
 
 

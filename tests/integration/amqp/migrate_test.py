@@ -305,7 +305,8 @@ def limits_of_the_target_drop_nothing() -> None:
         for queue in queues:
             assert drain(node, queue) + drain(peer, queue) == bodies, rows
         assert [rows[queue]["moved"] for queue in queues] == [10, 5, 20, 3], rows
-        assert "may be dropping" in rows["foreign"]["note"] and rows["foreign"]["moved"] == 1, rows
+        assert "may be full" in rows["foreign"]["note"] and rows["foreign"]["moved"] == 0, rows
+        assert drain(node, "foreign") == [b"y" * 25] and drain(peer, "foreign") == bodies
 
 
 @test

@@ -111,6 +111,7 @@ def samples_continue_after_a_leader_change():
     with formed() as cluster:
         queue, _, (gateway, successor) = roles(cluster)
         gateway.ctl("user", "tags", "rig", "monitoring")
+        gateway.ctl("permission", "set", "rig", "/", ".*", ".*", ".*")  # the tag has removed the initial one
         c = fill(amqp(gateway), queue)
 
         def samples(*members):

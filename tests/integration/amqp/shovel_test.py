@@ -15,6 +15,7 @@ import tempfile
 import time
 import uuid
 from pathlib import Path
+from urllib.parse import quote
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl, rows
@@ -45,12 +46,12 @@ def dashed(**values):
 class Vhost:
     """A new vhost of a broker."""
 
-    def __init__(self, port, http_port, login=("ada", "s3cret")):
-        self.api, self.name = Api(http_port, *login), uuid.uuid4().hex[:8]
+    def __init__(self, port, http_port, login=("ada", "s3cret"), host="127.0.0.1"):
+        self.api, self.name = Api(http_port, *login, host), uuid.uuid4().hex[:8]
         self.api("PUT", f"/vhosts/{self.name}")
         self.api("PUT", f"/permissions/{self.name}/{login[0]}", ALL)
-        self.local, self.uri = f"amqp:///{self.name}", f"amqp://{':'.join(login)}@127.0.0.1:{port}/{self.name}"
-        self.c = Amqp(port, *login, self.name, timeout=90)
+        self.local, self.uri = f"amqp:///{self.name}", f"amqp://{':'.join(login)}@{host}:{port}/{self.name}"
+        self.c = Amqp(port, *login, self.name, timeout=90, host=host)
 
     def fill(self, queue, messages=0, **arguments):
         self.c.declare(queue, arguments=table(**arguments))
@@ -226,6 +227,86 @@ def a_move_ends_by_itself():
         assert numbers(v.take("b")) == list(range(50))
 
 
+def a_move_loses_nothing(v, uri, source="a", target="b"):
+    v.c.declare(source, auto_delete=True)
+    publish(v.c, range(10), key=source)
+    v.fill(target, x_max_length=3)
+    move = {"src_uri": uri, "dest_uri": uri, "src_queue": source, "src_delete_after": 8}
+    v.shovel("move", dest_exchange="amq.direct", dest_exchange_key="k", **move)
+    v.reports("NO_ROUTE")
+    bind(v.c, target, "amq.direct", "k")
+    v.reports('"blocked"')
+    received = []
+    soon(lambda: received.extend(numbers(v.take(target))) or len(received) >= 8)
+    soon(lambda: v.list("parameters/shovel") == [])
+    assert sorted(received) == list(range(8)) and numbers(v.take(source)) == [8, 9]
+
+
+@test
+def a_move_loses_nothing_to_a_missing_route_a_limit_or_auto_delete():
+    with started() as node:
+        v = vhost_of(node)
+        a_move_loses_nothing(v, v.local)
+
+
+@test
+def a_shovel_drops_an_unroutable_message_only_with_another_ack_mode():
+    with started() as node:
+        v = vhost_of(node)
+        v.fill("a", 3)
+        v.shovel("s", src_queue="a", dest_exchange="amq.direct")
+        v.reports("NO_ROUTE")
+        v.shovel("s", src_queue="a", dest_exchange="amq.direct", ack_mode="on-publish")
+        v.reports('"forwarded": 3,')
+
+
+@test("slow")
+def a_move_between_brokers_and_nodes_loses_nothing():
+    with formed() as cluster:
+        for node in cluster.living():
+            user(node, node.name, "administrator")
+            v = Vhost(node.ports["amqp"], node.ports["http"], (node.name, "s3cret"), node.host)
+            a_move_loses_nothing(v, v.uri)
+        v.fill("single", 2)
+        v.c.declare("active", arguments=table(x_queue_type="quorum") + shortstr("x-single-active-consumer") + b"t\1")
+        publish(v.c, range(2), key="active")
+        v.shovel("move", src_uri=v.uri, src_queue="active", dest_queue="single", src_delete_after="queue-length")
+        v.holds("single", 4)
+
+
+@test
+def the_queue_of_a_shovel_or_link_keeps_its_messages():
+    def own_queues(prefix):
+        return [q for q in v.list("queues") if q["name"].startswith(prefix)]
+
+    def keys():
+        return [b["routing_key"] for b in v.api.get(f"/exchanges/{v.name}/amq.direct/bindings/source")]
+
+    with started() as node:
+        v, downstream = vhost_of(node), vhost_of(node)
+        for end in v, downstream:
+            end.fill("full", x_max_length=0, x_overflow="reject-publish")
+        for number, key in enumerate(("old", "new", "old")):
+            v.shovel("s", src_exchange="amq.direct", src_exchange_key=key, dest_queue="full")
+            soon(lambda key=key: keys() == [key])
+            publish(v.c, [number], "amq.direct", key)
+        v.api("DELETE", f"/shovels/vhost/{v.name}/s")
+        soon(lambda: keys() == [] and "remains at its source" in node.log())
+        (queue,) = own_queues("shovel: ")
+        assert queue["arguments"].get("x-expires") is None and numbers(v.take(quote(queue["name"]))) == [0, 1, 2]
+
+        exchange(downstream.c, "x", "direct")
+        bind(downstream.c, "full", "x", "k")
+        downstream.upstream("u", uri=v.local)
+        downstream.policy("^x$", federation_upstream="u")
+        downstream.reports('"status": "running"', "federation-links")
+        publish(v.c, [3], "x", "k")
+        downstream.api("DELETE", f"/policies/{downstream.name}/p")
+        v.has_link_bindings()
+        soon(lambda: node.log().count("remains at its source") == 2)
+        assert numbers(v.take(quote(own_queues("federation: ")[0]["name"]))) == [3]
+
+
 @test
 def bad_values_are_refused():
     with started() as node:
@@ -339,7 +420,8 @@ def scopes_end_with_their_token():
 def a_restored_cluster_waits_to_be_enabled():
     with started() as remote, tempfile.TemporaryDirectory() as folder:
         source = vhost_of(remote)
-        with started() as node:
+        key = {"GOMSG_SECURITY_ENCRYPTION_KEY": "0123456789abcdef" * 2}  # a backup has no passwords without one
+        with started(Node(*SMALL, env=key)) as node:
             v = vhost_of(node)
             v.fill("b")
             v.shovel("s", src_uri=source.uri, src_queue="a", dest_queue="b")
@@ -348,7 +430,9 @@ def a_restored_cluster_waits_to_be_enabled():
             back_up(node, folder + "/backup")
         source.fill("a", 3)
         with restored(folder + "/backup") as node:
-            v.api = visitor(node, "ada")
+            node.stop()
+            node.env = key
+            v.api = visitor(node.start(), "ada")
             for kind in "shovels", "federation-links":
                 v.reports("restored from a backup", kind)
             assert count(source.c, "a") == 3 and "restored from a backup" in str(admin(node, "doctor"))

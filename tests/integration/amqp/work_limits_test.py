@@ -80,7 +80,7 @@ def a_message_that_takes_too_many_steps_reaches_no_queue():
 def costly_messages_take_a_turn_each():
     with Node().start() as node:
         c = Amqp(node.ports["amqp"])
-        c.declare("q")
+        c.declare("q", durable=False)  # so that no confirm waits for an fsync
         selectors(c, "jms", 2)
         c.confirm_select()
         c.send(message(c, "jms", table(a=TEXT)) * 6)

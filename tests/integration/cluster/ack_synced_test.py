@@ -227,6 +227,8 @@ def redis_persistence_parameters_select_the_ack_level_of_keys_only():
         assert after("save", "60 1") == "auto always"
         assert after("save", "", "appendonly", "yes") == "auto always"
         assert after("appendonly", "no") == "leader everysec"
+        assert after("appendonly", "yes", "save", "") == "auto always"
+        assert after("appendonly", "no") == "leader everysec"
         assert after("appendonly", "yes") == "auto always"
         assert after("save", "") == "auto always"
         assert after("appendfsync", "always") == "synced always"

@@ -158,6 +158,7 @@ def no_client_forges_an_event():
         c.expect(40, 31)
         c.send_to("side", "k")
         dead_to = shortstr("x-dead-letter-exchange") + b"S" + longstr(EXCHANGE.encode())
+        dead_to += shortstr("x-dead-letter-strategy") + b"S" + longstr(b"at-most-once")
         c.declare("dying", arguments=dead_to)
         c.publish("dying", b"x")
         c.nack(eventually(lambda: c.get("dying"))[0], requeue=False)

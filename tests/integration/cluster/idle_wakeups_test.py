@@ -2,35 +2,25 @@
 """The event loops of an idle cluster rarely wake up, also with idle clients."""
 
 import contextlib
-import re
 import site
 import time
-from collections import Counter
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from local_cluster import PARTITIONS, Cluster, healthy
 from node import eventually
 from runner import run_tests, test
+from thread_wakeups import wakeups
 from wire import Amqp
 
 # Per node and second, for the client worker, the control worker and the data thread. A slow machine has fewer.
 LIMITS = {"worker-0": 15, "worker-1": 135, "worker-2": 26}
 
 
-def wakeups(cluster: Cluster) -> Counter[str]:
-    counts: Counter[str] = Counter()
-    for task in (task for node in cluster.members for task in Path(f"/proc/{node.pid}/task").iterdir()):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            fields = dict(re.findall(r"(\w+):\t(.*)", (task / "status").read_text()))
-            counts[fields["Name"]] += int(fields["voluntary_ctxt_switches"])
-    return counts
-
-
 def is_within_limits(cluster: Cluster) -> bool:
-    start, before = time.monotonic(), wakeups(cluster)
+    start, before = time.monotonic(), wakeups(cluster.members)
     time.sleep(0.5)
-    counts = wakeups(cluster) - before
+    counts = wakeups(cluster.members) - before
     rates = {name: counts[name] / len(cluster.members) / (time.monotonic() - start) for name in LIMITS}
     print("wakeups per node and second:", {name: round(rate) for name, rate in rates.items()})
     return all(0 < rates[name] <= limit for name, limit in LIMITS.items())

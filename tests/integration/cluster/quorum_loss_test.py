@@ -86,4 +86,23 @@ def an_old_copy_is_told_what_it_is_and_goes_on_only_when_it_is_the_last():
         assert "older than" not in json.dumps(old.gomsg("doctor")), "nobody is there who refuses it"
 
 
+@test("slow", "faults")
+def a_member_that_the_recovered_node_never_knew_is_ignored():
+    with Cluster(3) as c:
+        healthy(c)
+        last, *lost = c.members
+        last.stop()
+        later = c.add("n4")
+        eventually(later.begin().is_ready)
+        for m in (*lost, later):
+            m.kill()
+        last.begin()
+        eventually(lambda: isinstance(answer_or_error(last, "cluster", "recover"), dict))
+        last.gomsg("cluster", "recover", "--accept-loss")
+        later.begin()
+        eventually(lambda: "a member of another history of this cluster is ignored" in last.last_run())
+        eventually(lambda: last.gomsg("cluster", "health")["healthy"])
+        later.kill()
+
+
 run_tests()

@@ -9,11 +9,13 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import ARGS, DamageCluster, check, fill, flip, whole
-from local_cluster import Cluster, add_vhost, vhosts
+from local_cluster import PARTITIONS, Cluster, add_vhost, healthy, key_of, vhosts
 from node import Node, StartError, eventually
+from redis_failover_client import Client
 from refusals import answer_or_error
 from runner import run_tests, test
-from server_checks import CORRUPTION_ERRORS, REMOVAL_ERRORS, expect_errors
+from server_checks import CORRUPTION_ERRORS, OLD_DISK_ERRORS, REMOVAL_ERRORS, expect_errors
+from waiting import UNREACHABLE
 from wire import Resp, crc32c
 
 
@@ -178,7 +180,7 @@ def files_that_are_deleted_under_a_leader_come_back():
 
 @test("faults")
 def a_log_truncated_to_its_first_voter_is_fetched_again():
-    expect_errors("the Raft log cannot be read")
+    expect_errors("the Raft log cannot be read", "the Raft vote cannot be read")
     with Cluster(1) as c:
         first = c.members[0]
         (path,) = raft_files(first, "log-*")
@@ -189,9 +191,65 @@ def a_log_truncated_to_its_first_voter_is_fetched_again():
         add_vhost(first, "later")
         first.kill()
         Path(path).write_bytes(alone)
+        vote = Path(*raft_files(first, "vote"))
+        saved = vote.rename(Path(first.root, "vote"))
+        assert "cluster replace" in refusal(first) and not vote.exists()
+        saved.rename(vote)
         eventually(first.begin().is_ready)
         assert "later" in vhosts(first)
         assert len(put_aside(first, "log-*")) == 1
+
+
+def await_end_as_old_copy(node):
+    eventually(lambda: not node.alive())
+    node.accept_error_exit()
+    assert "this data directory is an old copy" in node.last_run()
+
+
+def grown_then_restored(c, names):
+    """Grows a standalone node and fills the cluster. The first node then runs alone on a copy from before."""
+    expect_errors(*OLD_DISK_ERRORS)
+    first = c.members[0]
+    first.stop()
+    shutil.copytree(first.data, first.data + ".old")
+    eventually(first.begin().is_ready)
+    others = [c.add(name) for name in names]
+    for node in others:
+        eventually(node.begin().is_ready)
+    eventually(lambda: sum(m["voter"] for m in first.status()["members"]) == len(c.members))
+    healthy(c)
+    add_vhost(first, "later")
+    client = Client(c)
+    for i in range(PARTITIONS):
+        assert client.call(None, "SET", key_of(i), i) == b"OK"
+    for node in c.members:
+        node.kill()
+    shutil.rmtree(first.data)
+    shutil.move(first.data + ".old", first.data)
+    eventually(first.begin().is_ready)  # it elects itself, so its epoch catches up with the real one
+    return first, others
+
+
+@test("slow", "faults", "default-acks")
+def a_copy_from_before_the_cluster_grew_leaves_and_the_data_stays():
+    with Cluster(1) as c:
+        first, others = grown_then_restored(c, ("n2", "n3"))
+        for node in others:
+            node.begin()
+        await_end_as_old_copy(first)
+        eventually(lambda: "later" in vhosts(others[0]), retry=(UNREACHABLE, "CLUSTERDOWN", "LOADING"))
+        client = Client(c)
+        values = [client.get(key_of(i)) for i in range(PARTITIONS)]
+        assert values == [b"%d" % i for i in range(PARTITIONS)], values
+
+
+@test("slow", "faults", "default-acks")
+def a_copy_from_before_the_cluster_grew_leaves_without_a_controller():
+    with Cluster(1) as c:
+        first, (second,) = grown_then_restored(c, ("n2",))
+        second.begin()
+        await_end_as_old_copy(first)
+        second.kill()
 
 
 if __name__ == "__main__":

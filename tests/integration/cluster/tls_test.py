@@ -301,7 +301,7 @@ def only_nodes_get_onto_the_bus():
             eventually(lambda: "IP address mismatch" in findings(a, "peers"))
             eventually(lambda: "is cluster.tls off there?" in findings(a, "peers"))
             eventually(lambda: 'msg="a client without TLS on a TLS port" protocol=bus' in a.log())
-            assert "cluster.tls is off here" in plain.log()
+            eventually(lambda: 'msg="a TLS handshake failed" protocol=bus' in plain.log())
             assert not any(m.is_ready() for m in c.members)
 
             ca.make("node", "far")

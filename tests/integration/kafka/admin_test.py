@@ -47,6 +47,14 @@ def placement(k):
     return leader, replicas, sorted(insync)
 
 
+def is_cut_off(node):
+    try:
+        placement(Client(node))
+    except EOFError, ConnectionError:
+        return True
+    return False
+
+
 def brokers(k):
     return {b[0]: (b[1], b[2]) for b in k.ask(3, 1, [["isis"]], [])[0]}
 
@@ -238,7 +246,8 @@ def replicas_move_as_wished_and_leaders_are_elected():
         assert moves(k) == {0: [[third, second, first], [third], [first]]}
         assert reassign(k, (0, None)) == [0]
         eventually(lambda: 0 not in moves(k), every=0.1)
-        assert (placement(k)[1], reassign(k, (0, None))) == ([first, second], [NONE_IN_PROGRESS])
+        after = placement(k)[1], reassign(k, (0, None))
+        assert after == ([first, second], [NONE_IN_PROGRESS]), (after, first, second)
 
         node_of[third].start()
         assert reassign(k, (0, [third, second])) == [0]
@@ -267,11 +276,17 @@ def replicas_move_as_wished_and_leaders_are_elected():
         k = Client(node_of[first])
         eventually(lambda: placement(k)[2] == [third], every=0.1)
         node_of[third].kill()
+        eventually(lambda: is_cut_off(node_of[first]))
         node_of[second].start(wait="resp")
-        eventually(lambda: placement(k)[0] != third, every=0.1)
-        assert elect(k) == PREFERRED_AWAY
-        eventually(lambda: elect(k, kind=1) in (0, NOT_NEEDED), every=0.2)
-        assert placement(k)[0] == second
+
+        def ask_first(request, **how):
+            """It closes the connection until it has a lease again."""
+            return eventually(lambda: [request(Client(node_of[first]), **how)], retry=(EOFError, ConnectionError))[0]
+
+        eventually(lambda: ask_first(placement)[0] != third, every=0.1)
+        assert ask_first(elect) == PREFERRED_AWAY
+        eventually(lambda: ask_first(elect, kind=1) in (0, NOT_NEEDED), every=0.2)
+        assert ask_first(placement)[0] == second
 
 
 if __name__ == "__main__":

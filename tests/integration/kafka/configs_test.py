@@ -171,7 +171,7 @@ def compaction_by_default_takes_nothing_from_other_protocols():
         assert [describe(k, TOPIC, t)["cleanup.policy"][0][0] for t in others] == ["", "delete", "delete", ""]
         for default, kept in ("1000", WEEK), ("-1", "-1"), (WEEK + "0", WEEK + "0"):
             configure(k, ALL, {RETENTION: default})
-            assert [describe(k, TOPIC, t)["retention.ms"][0][0] for t in others] == [kept, "-1", kept, kept]
+            assert [describe(k, TOPIC, t)["retention.ms"][0][0] for t in others] == [kept, "-1", "-1", kept]
         Admin(node)("keys unsink sink")
         eventually(lambda: len(read(k, "sink")) == 1)
         Admin(node)("cdc disable changes")
@@ -248,7 +248,7 @@ def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
         eventually(lambda: not leader.gomsg("cluster", "status")["lease"])
         if time.monotonic() < old_at - 1:  # else it may have gone in time
             time.sleep(old_at + 3 - time.monotonic())  # a round of retention comes every 2 s
-            assert [t["records"] for t in leader.gomsg("topics")] == [1]
+            assert on_disk(leader, "q") == [(b"k", b"kept")]
         for m in others:
             m.begin()
         eventually(lambda: c.kcat("-C", "-t", "q", "-e", "-q") == "", 60, retry=AssertionError)

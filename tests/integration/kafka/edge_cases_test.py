@@ -454,14 +454,14 @@ def retention_takes_what_is_old_and_nothing_else():
                 2,
             ),
             "steady-timeless": ({"retention.ms": str(HOUR), "segment.ms": "1"}, [timed(-1), timed(t)], 0),
-            "mixed": ({}, [timed(1000), timed(-1), timed(2000)], 1),
+            "mixed": ({"retention.ms": str(HOUR)}, [timed(1000), timed(-1), timed(2000)], 1),
             "with-ids": ({"redis.stream": "true", "retention.ms": str(HOUR)}, [timed(-1)], 0),
             "compacted": ({**EAGER, "cleanup.policy": "compact,delete"}, [timed(t), timed(t)], 0),
         }
         for topic, (configs, batches, _) in topics.items():
             create(k, topic, configs)
             put(k, topic, *batches)
-        create(k, "witness", {})
+        create(k, "witness", {"retention.ms": str(HOUR)})
         put(k, "witness", timed(1000))
         node.args.append(QUICK)
         node.restart()

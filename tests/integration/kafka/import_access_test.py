@@ -52,8 +52,8 @@ def acls(node):
     )
 
 
-@test(cases={"control_socket": (False,), "loopback_without_login": (True,)})
-def acls_and_quotas_are_copied(by_port):
+@test
+def acls_and_quotas_are_copied():
     with source_and_target() as (source, k, target):
         more = acl("hr", "hr-", kind=GROUP, pattern=PREFIXED), acl("ada", "kafka-cluster", ALL, kind=CLUSTER)
         assert k.create_acls(*more) == [0, 0] and commit(k, "hr-1", "salaries") == 0
@@ -61,8 +61,9 @@ def acls_and_quotas_are_copied(by_port):
         set_quota(k, [("user", None)], "producer_byte_rate", 1)  # it would stall the import
         for name in "hr", "shop":
             Admin(target).user(name)
-        where = ("-s", f"127.0.0.1:{target.ports['resp']}") if by_port else ()
-        done = imported(target, "kafka", address(source), *LOGIN, *where)
+        where = "-s", f"127.0.0.1:{target.ports['resp']}"
+        assert "temporary administrator" in imported(target, "kafka", address(source), *LOGIN, *where, code=1).said
+        done = imported(target, "kafka", address(source), *LOGIN)
         assert done.access["copied"] == {"acls": 3, "quotas": 2} and done.access["state"] == "DIFFERS", done
         assert done.names("MISSING") == ["ada"] and "MISSING user ada: it needs a password" in done.said, done
         assert acls(target) == acls(source) and user_names(target) == ["guest", "hr", "shop"]
@@ -93,9 +94,9 @@ def changes_at_the_source_follow_and_a_rerun_finds_revoked_acls():
 def a_rerun_removes_the_account_of_a_killed_import():
     with source_and_target() as (source, k, target):
         assert k.create_acls(acl("ANONYMOUS", "salaries", ALL)) == [0]
-        with Move(target, "import", address(source), "-s", f"127.0.0.1:{target.ports['resp']}") as move:
+        with Move(target, "import", address(source)) as move:
             move.follows()
-        assert len(user_names(target)) == 2 and len(acls(target)) == 4
+        assert len(user_names(target)) == 2 and len(acls(target)) == 2
         text = ctl(target, "import", "kafka", address(source), "--once")
         assert text.splitlines()[-1].split() == ["access", "(ACLs)", "2", "2", "-", "-", "-", "DIFFERS"], text
         assert user_names(target) == ["guest"] and acls(target) == acls(source)
@@ -111,6 +112,7 @@ def no_record_is_copied_if_the_acls_cannot_protect_it():
         assert imported(target, *words, "--dry-run", code=1).names("CONFLICT") == ["allow * read topic:sal*"]
         imported(target, *words, code=1)
         admin("acl delete * read topic:sal*")
+        admin("acl delete --deny * default topic:sal*")
         admin.call("ACL", "SETUSER", "hr", "on", ">other", "~hr:*", "+get")
         assert "CONFLICT user hr" in imported(target, *words, code=1).said
         assert k.create_acls(acl("ada", "kafka-cluster", ALL, kind=CLUSTER)) == [0]

@@ -12,6 +12,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import rig
+from access_clients import Client, i8
 from admin_tools import admin
 from kafka_migration import NOW, Between, Move, Record, Side, once
 from kafka_records import nullable
@@ -23,6 +24,7 @@ from tls_nodes import Authority, secure_node
 from wire import varint
 
 REAL = sys.argv.pop(sys.argv.index("--real") + 1) if "--real" in sys.argv else None
+WEEK, OF_TOPIC, BY_DEFAULT = "604800000", 1, 5
 SMALL = ("--node.threads=1", "--cluster.total_partitions=2", "--log.cleaner_interval=20ms")
 
 
@@ -66,6 +68,19 @@ def in_both_directions(body):
 
 def numbered(first, end, size=0):
     return [Record(b"k%d" % n, b"%d" % n + b"." * size) for n in range(first, end)]
+
+
+@test
+def a_retention_that_nobody_set_stays_a_default_if_the_target_has_the_same():
+    with nodes() as (here, there):
+        for topic, default, source in ("same", None, BY_DEFAULT), ("shorter", "1h", OF_TOPIC):
+            Side([there.ports["kafka"]]).create(topic)
+            if default:
+                admin(here, "config", "set", "log.retention", default)
+            once(here, "import", address(there), "--topics", topic)
+            request = [(i8(2), topic, ["retention.ms"])], i8(0)
+            ((*_, configs),) = Client(here).ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], *request)[1]
+            assert (configs[0][1], configs[0][3]) == (WEEK, source), configs
 
 
 @test
@@ -411,6 +426,22 @@ def nothing_is_lost_or_doubled_under_faults():
                 assert move.cut_over()["t"]["target"] == 4 * written
         for index in range(4):
             assert target.read("t", index) == list(enumerate(numbered(0, written, 50)))
+
+
+@test("slow", "faults")
+def a_migration_that_starts_at_a_node_without_a_majority_uses_the_others():
+    config = {"cluster.total_partitions": 4, "node.threads": 1}
+    with rig.fault_cluster(3, config, loopback=False) as cluster, nodes() as (first, _):
+        cluster.start().wait_formed()
+        Side([first.ports["kafka"]]).create("t", 1)
+        for own in cluster.living():
+            cluster.wait_healthy()
+            before = own.log().count("cannot reach a majority")
+            cluster.net.split([own.index], [n.index for n in cluster.living() if n is not own], reject=True)
+            eventually(lambda own=own, before=before: own.log().count("cannot reach a majority") > before)
+            with Move(first, "export", f"{own.host}:{own.ports['kafka']}", "--once", "--topics", "t") as move:
+                assert "t" in move.end()
+            cluster.net.heal()
 
 
 @test

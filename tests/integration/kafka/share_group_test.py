@@ -90,6 +90,25 @@ def members_share_partitions_and_keep_their_type():
 
 
 @test
+def without_an_explicit_limit_failing_records_stay_and_block_no_others():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 2)
+        (a,) = sessions(node, "a")
+        for count in range(1, 8):
+            assert (a.fetch(), a.ack((0, 1, RELEASE))) == ([(0, 1, count)], 0)
+        fill(k, 3)
+        order = []
+        for _ in range(6):
+            ((offset, _, _),) = a.fetch(most=1, exact=True)
+            assert a.ack((offset, offset, RELEASE if offset < 2 else ACCEPT)) == 0
+            order.append(offset)
+        assert order == [2, 0, 3, 1, 4, 0], order
+        assert offsets(k, "g") == {("t", 0): (0, 2)}
+
+
+@test
 def records_are_held_by_one_member_until_it_says_what_became_of_them():
     with Node(*SMALL).start() as node:
         k = Client(node)

@@ -45,29 +45,32 @@ TOPIC_REFUSED, GROUP_REFUSED, CLUSTER_REFUSED = 29, 30, 31
 SMALL = "--cluster.total_partitions=2", "--security.login_failure_rate=0"
 SERIAL = itertools.count()
 
-# Rights. "bridges" are shared streams, sinks and CDC targets; "admin" is what loopback allows;
+# Rights. "bridges" are shared streams, sinks and CDC targets; "admin" is what loopback allows built-in users;
+# "users" is ACL SETUSER and security options; "settings" is reading broker settings, and "broker" changing them;
 # "publish" and "produce" are the outbox, for users that may run GOMSG and use the target.
-ALL = "keys topics groups settings bridges queues admin"
 KAFKA = "topics groups settings"
+APPLICATION = f"keys {KAFKA} bridges queues"
+ALL = f"{APPLICATION} admin users broker"
 # name: (steps that create the user, its rights, its rights once requirepass is set if they differ)
 USERS = {
-    "anonymous": ([], ALL, f"{KAFKA} queues"),
-    "guest": ([], f"{ALL} api", f"{KAFKA} queues api"),
-    "default": ([], "keys topics groups settings bridges admin publish"),
-    "ctl": (["add"], ALL),
+    "anonymous": ([], ALL, f"{KAFKA} broker queues"),
+    "guest": ([], f"{ALL} api", f"{KAFKA} broker queues api"),
+    "default": ([], "keys topics groups settings bridges admin users broker publish"),
+    "ctl": (["add"], APPLICATION),
     "ctl-administrator": (["add", "user tags {} administrator"], f"{ALL} api"),
-    "ctl-enabled-again": (["add", "user disable {}", "user enable {}"], ALL),
+    "ctl-monitoring": (["add", "user tags {} monitoring"], ""),
+    "ctl-enabled-again": (["add", "user disable {}", "user enable {}"], APPLICATION),
     "ctl-redis-acl": (["add", f"setuser {READER}"], "queues"),
     "ctl-key-denial": (["add", "acl add --deny {} all key:*"], "queues publish"),
     "ctl-permission": (["add", "permission set {} / ^own ^own ^own"], "keys"),
-    "ctl-second-vhost": (["add", "vhost add second", "permission set {} second ^own ^own ^own"], ALL),
+    "ctl-second-vhost": (["add", "vhost add second", "permission set {} second ^own ^own ^own"], APPLICATION),
     "ctl-own-vhost": (["add", "vhost add own {}", "permission clear {} /"], "keys"),
     "ctl-kafka-denial": (["add", "acl add --deny {} all topic:other"], f"keys {KAFKA} bridges queues"),
-    "certificate": (["user external {}"], ALL),
+    "certificate": (["user external {}"], APPLICATION),
     "certificate-redis-acl": (["user external {}", f"setuser {READER}"], "queues"),
-    "token": (["user external {}"], ALL),
+    "token": (["user external {}"], APPLICATION),
     "token-redis-acl": ([f"setuser on {READER}"], ""),
-    "redis": ([f"setuser on >{PASSWORD} ~* +@all"], f"keys {KAFKA} bridges admin"),
+    "redis": ([f"setuser on >{PASSWORD} ~* +@all"], f"keys {KAFKA} bridges users"),
     "redis-reader": ([f"setuser on >{PASSWORD} {READER}"], ""),
     "redis-prefix": ([f"setuser on >{PASSWORD} ~app:* +@all"], ""),
     "redis-selector": ([f"setuser on >{PASSWORD} (~app:* +@all)"], ""),
@@ -113,7 +116,7 @@ OPERATIONS = [
             "GOMSG config set kafka.num_partitions 1": "admin",
             "CONFIG SET kafka.num_partitions 1": "admin",
             "CONFIG SET security.login_timeout 30s": "admin",
-            "ACL SETUSER ctl on": "admin",
+            "ACL SETUSER ctl on": "users",
         }.items()
     ],
     ("hello", "GET", "keys", resp("GET k")),
@@ -133,18 +136,18 @@ OPERATIONS = [
     ("kafka", "heartbeat", "groups", lambda k: k.code(12, 0, "", "g", 1, "nobody")),
     ("kafka", "delete group", "topics groups", lambda k: k.code(42, 0, "iis", ["missing"])),
     ("kafka", "describe broker", "settings", lambda k: k.code(32, 1, "ii", [(i8(4), "", -1)], i8(0))),
-    ("kafka", "alter broker", "settings", lambda k: k.code(33, 0, "ii", [(i8(4), "", [])], i8(1))),
+    ("kafka", "alter broker", "broker", lambda k: k.code(33, 0, "ii", [(i8(4), "", [])], i8(1))),
     ("amqp", "get", "queues", lambda a: a.get("q")),
     ("amqp", "consume a stream queue", "queues", consume("stream")),
     ("amqp", "consume a shared stream", "queues bridges", consume("shared")),
     ("amqp", "consume a CDC topic", "queues bridges", consume("cdc")),
     ("amqp", "publish to a sink", "queues bridges", lambda a: Rabbit.send_to(a, "", "sink")),
-    ("amqp", "bind to a CDC exchange", "queues bridges", lambda a: Rabbit.bind(a, "q", "changes", "#")),
+    ("amqp", "bind to a CDC exchange", "queues bridges", lambda a: Rabbit.bind(a, "bound", "changes", "#")),
     ("http", "key browser", "keys", http("GET", "/console/key?name=k")),
     ("login", "topic browser", "topics", http("GET", "/console/topics/plain/messages")),
     ("login", "CDC topic browser", "bridges", http("GET", "/console/topics/cdc/messages")),
     ("http", "purge", "api queues", http("DELETE", "/queues/%2F/q/contents")),
-    ("http", "bind to a CDC exchange", "api bridges", http("POST", "/bindings/%2F/e/changes/q/q", {})),
+    ("http", "bind to a CDC exchange", "api bridges", http("POST", "/bindings/%2F/e/changes/q/bound", {})),
 ]
 
 
@@ -187,6 +190,9 @@ class Credential:
         """An error that is no refusal fails the test."""
         try:
             answer = request(self.connect(port))
+        except (EOFError, ConnectionError):  # a refused login: nopass applies only to Redis
+            assert self.name == "redis-nopass" and port in ("kafka", "amqp"), (self.name, port)
+            return False
         except (RespError, AmqpClosed) as e:
             assert any(w in str(e) for w in ("NOPERM", "NOAUTH", "WRONGPASS", "administrator", "refused")), e
             return False
@@ -224,6 +230,7 @@ def create_bridges(node):
     admin("cdc enable --match captured:* --topic cdc --exchange changes")
     admin.call("SET", "k", "v")
     amqp.declare("q")
+    amqp.declare("bound")
     for name in "stream", "shared", "sink", "cdc":
         amqp.declare(name, arguments=STREAM)
     return admin
@@ -259,7 +266,8 @@ def each_user_on_each_port_has_only_its_own_rights():
             wrong += ["requirepass: " + m for n, c in credentials.items() for m in mismatches(c, USERS[n][-1])]
             assert not wrong, "\n".join(wrong)
             listed = {row["finding"].split()[1] for row in admin("doctor") if row["check"] == "access"}
-            narrowed = {name for name, row in USERS.items() if "admin" not in row[-1]}
+            narrowed = {name for name, row in USERS.items() if not set(f"keys {KAFKA}".split()) <= set(row[-1].split())}
+            narrowed.add("ctl-kafka-denial")
             assert listed == narrowed - {"anonymous"} | {"ANONYMOUS", "amq.letters"}, listed ^ narrowed
 
 

@@ -320,6 +320,7 @@ def what_one_face_writes_the_others_show():
     with Node().start() as node:
         admin, k, r = Admin(node), Client(node), Resp(node.control)
         admin.user("ada")
+        r.call("ACL", "SETUSER", "ada", "+@all")
         assert k.create_acls((TOPIC, "a*", LITERAL, "User:ada", "10.0.0.0/8", WRITE, DENY)) == [0]
         admin("acl add ada read group:g.*")
         assert k.describe_acls(GROUP) == [(GROUP, "g.", PREFIXED, "User:ada", "*", READ, ALLOW)]
@@ -362,7 +363,7 @@ def what_one_face_writes_the_others_show():
         assert k.describe_acls(TOPIC) == []
         assert "group:g.*" in subprocess.run([*ctl, "list"], check=True, capture_output=True, text=True).stdout
         admin("user delete ada")
-        assert admin.rules("ada") == ["allow read group:g.*"]
+        assert admin.rules("ada") == ["deny default group:g.*"]
 
 
 @test
@@ -397,7 +398,7 @@ def mistakes_are_named():
 
 @test
 def kafkas_filters_and_hosts():
-    with Node().start() as node:
+    with Node("--kafka.allow_everyone_if_no_acl_found=true").start() as node:
         admin, k = Admin(node), Client(node)
         acls = [(TOPIC, name, form, "User:ada", "*", READ, ALLOW) for name, form in
                 [("*", LITERAL), ("a", PREFIXED), ("ab", LITERAL), ("ab", PREFIXED), ("b", PREFIXED)]]  # fmt: skip
@@ -459,14 +460,14 @@ def a_changed_rule_holds_for_open_connections():
         admin("acl add --deny ada write key:jobs")
         assert admin.call("LPUSH", "jobs", "x") == 1 and "NOPERM" in str(popper.reply())
         assert admin.call("LLEN", "jobs") == 1 and b"acl_access_denied_key:1" in r.call("INFO")
-        r.call("CONFIG", "SET", "acllog-max-len", 1)
+        admin.call("CONFIG", "SET", "acllog-max-len", 1)
         admin("acl add --deny * read key:secret from 127.0.0.0/8")
         admin("acl add --deny * read channel:news")
         assert "NOPERM" in refusal(r.call, "GET", "secret")
         together = r.pipeline([("GET", key) for key in ("{secret}", "secret", "{secret}s")])
         assert ["NOPERM" in str(reply) for reply in together] == [False, True, False]
         assert "denied" in refusal(r.call, "SORT", "list", "GET", "*")
-        assert "NOPERM" in refusal(r.call, "SUBSCRIBE", "news") and len(r.call("ACL", "LOG")) == 1
+        assert "NOPERM" in refusal(r.call, "SUBSCRIBE", "news") and len(admin.call("ACL", "LOG")) == 1
         assert subscriber.at_end()
         rabbit.send_to("amq.topic", "eu")
         admin("permission set-topic ada / amq.topic ^{username}$ .*")
@@ -478,7 +479,7 @@ def a_changed_rule_holds_for_open_connections():
         copies = longstr(shortstr("CC") + b"A" + longstr(b"S" + longstr("eu")))
         rabbit.send(rabbit.frame(2, 1, b"\0\x3c\0\0" + i64(0) + b"\x20\0" + copies))
         assert said in refusal(rabbit.sync)
-        admin("permission clear-topic ada /")
+        admin("permission set-topic ada / amq.topic .* .*")
         rabbit = Rabbit(node, "ada")
         rabbit.send_to("amq.topic", "eu")
         rabbit.declare("q")
@@ -528,6 +529,7 @@ def administrators_stay_in_and_nobody_becomes_one():
         for line in "acl add ada all cluster", "vhost add v ada", "user tags ada administrator":
             assert "NOPERM" in refusal(redis(node, "ada").call, "GOMSG", *line.split())
         admin("acl add bob all cluster")
+        admin.call("ACL", "SETUSER", "ada", "+@all")
         admin("config set security.trust_loopback false")
         assert "beyond Redis" in refusal(redis(node, "ada").call, "ACL", "SETUSER", "bob", "on", ">mine")
         admin("config set security.trust_loopback true")

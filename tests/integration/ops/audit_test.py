@@ -35,6 +35,7 @@ def all_is_told_in_file_and_topic_but_no_password():
         admin.user("root", "administrator")
         admin("user add ada", "former-" + PASSWORD)
         admin("user password ada", PASSWORD)
+        admin.call("ACL", "SETUSER", "ada", "+@all")
         admin("status")
         refusal(admin, "config set cluster.secret", PASSWORD)
         root, ada, r, rabbit = Client(node, "root"), Client(node, "ada"), redis(node, "ada"), Rabbit(node, "ada")
@@ -60,6 +61,7 @@ def all_is_told_in_file_and_topic_but_no_password():
             "verb | ctl |  | user.add | root *** administrator | ok",
             "verb | ctl |  | user.add | ada *** | ok",
             "verb | ctl |  | user.password | ada *** | ok",
+            "change | ctl | default | user-rules | user:ada on edited-initial sanitize-payload ~* &* +@all | ok",
             "verb | ctl |  | config.set | cluster.secret *** | failed",
             "login | kafka | root | PLAIN |  | ok",
             "login | kafka | ada | PLAIN |  | ok",
@@ -90,7 +92,7 @@ def all_is_told_in_file_and_topic_but_no_password():
         lines = path.read_bytes().splitlines()
         assert audit_events(lines) == expected, "\n".join(audit_events(lines))
         assert PASSWORD.encode() not in path.read_bytes()
-        assert json.loads(lines[5])["peer"] == "%s:%d" % ada.sock.getsockname()
+        assert json.loads(lines[6])["peer"] == "%s:%d" % ada.sock.getsockname()
         assert path.stat().st_mode & 0o077 == 0
         eventually(lambda: topic_lines(root, 2) == lines)
 

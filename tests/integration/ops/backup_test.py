@@ -363,7 +363,7 @@ def damage_is_found():
         first = next(p for p in pieces(folder) if p.name[19] == "l")
         for at in (15, 13):  # later than the next batch's, which the log refuses
             refused(first, lambda data, at=at: data[:at] + bytes([data[at] ^ 2]) + data[at + 1 :], "checksum")
-        refused(manifest, lambda m: with_sum(m[:11] + b"\3" + m[12:]), "newer version")
+        refused(manifest, lambda m: with_sum(m[:11] + b"\4" + m[12:]), "newer version")
         refused(manifest, lambda m: with_sum(m.replace(b"\4paid", b"\4../x")), "an invalid topic")
 
         first.write_bytes(flip(first.read_bytes()))

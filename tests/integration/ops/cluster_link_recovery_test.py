@@ -110,6 +110,7 @@ def a_rejoin_undoes_deletions_and_splits():
             redis.call("SET", i, i)
         b.catch_up()
         b.link("promote", "--force")
+        a.link("release")
         delete_records(a, "t", 2)
         replace_queue(a, "q", [b"new"])
         raise_partitions(a, 6)

@@ -26,10 +26,10 @@ def error_of(function, *args):
 
 
 def check_refuses_writes(region):
-    node = region.members[0]
-    assert error_of(node.resp().call, "SET", "k", "v").startswith("READONLY")
-    assert node.kafka().produce("lanes", 0, batch([b"no"]))[0] == POLICY_VIOLATION
-    assert "standby" in error_of(amqp, node)
+    for node in region.members:
+        assert error_of(node.resp().call, "SET", "k", "v").startswith("READONLY")
+        assert node.kafka().produce("lanes", 0, batch([b"no"]))[0] == POLICY_VIOLATION
+        assert "standby" in error_of(amqp, node)
     assert "standby" in error_of(region.gomsg, "vhost", "add", "no")
 
 
@@ -74,6 +74,23 @@ def a_switchover_loses_nothing_and_reverses_the_link():
             a.members[0].resume()
 
 
+@test("slow")
+def a_switchover_keeps_the_redis_parameters():
+    def parameters(node):
+        names = "notify-keyspace-events", "busy-reply-threshold", "timeout"
+        return [node.resp().call("CONFIG", "GET", name)[1] for name in names]
+
+    primary = {"resp.mode": "primary"}
+    with regions(2, 2, primary, primary) as (a, b):
+        Redis(a.members).call("CONFIG", "SET", "notify-keyspace-events", "xE", "busy-reply-threshold", 1234)
+        Redis(b.members).call("CONFIG", "SET", "timeout", 900)
+        b.link("create", a.address)
+        b.catch_up()
+        assert b.link("switchover")["lossless"]
+        for node in a.members + b.members:
+            eventually(lambda node=node: parameters(node) == [b"xE", b"1234", b"0"])
+
+
 @test("slow", "faults")
 def a_promotion_is_consistent_and_the_old_source_rejoins():
     with regions(3, 3) as (a, b):
@@ -90,9 +107,16 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
             mark = load.mark()
             b.catch_up()
             load.mark()
+            assert not load.errors
             promoted = b.link("promote", "--force")
             assert promoted["consistent"] and not promoted["lossless"] and promoted["age_ms"] > 0
-            load.mark()
+            assert a.status()["role"] == "demoted"
+            check_refuses_writes(a)
+            a.link("promote", "--force")
+            load.stop.set()
+            for thread in load.threads:
+                thread.join()
+            load.errors.clear()  # the source has refused the clients
         for client, done in zip(load.clients, mark, strict=True):
             if not isinstance(client, Churn):  # definitions may be newer than the recovery point
                 client.check(b.members, done)

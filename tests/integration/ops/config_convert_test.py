@@ -72,6 +72,18 @@ def convert(*texts, others=None):
 
 
 @test
+def only_a_redis_cluster_stays_sharded():
+    def mode(text):
+        options = convert(text).options
+        return options.get("resp.mode"), options.get("resp.sentinel_port")
+
+    for plain in "port 7000", "replicaof 192.0.2.1 6379", "cluster-enabled yes\ncluster-enabled no":
+        assert mode(plain) == ("primary", "0"), plain
+    assert mode("sentinel monitor mymaster 192.0.2.1 6379 2") == ("primary", None)
+    assert mode("cluster-enabled YES") == mode(KAFKA) == (None, None)
+
+
+@test
 def the_search_module_is_built_in():
     assert convert("port 7000\nloadmodule /opt/redis-stack/lib/redisearch.so\n").code == 0
 
@@ -84,6 +96,8 @@ def several_files_in_any_encoding():
         assert r.code == 0 and len(r.options.pop("node.definitions")) == 3, r
         assert len(r.options.pop("security.listeners")) == 4, r
         assert r.options == {
+            "resp.mode": "primary",
+            "resp.sentinel_port": "0",
             "resp.listen": ["127.0.0.1:7000"],
             "resp.parameters": "hash-max-ziplist-entries 64",
             "kv.maxmemory": "2000000",
@@ -235,6 +249,8 @@ def tiered_storage_settings_become_s3_options():
         "p/",
         "true",
     ]
+    throttled = convert("num.partitions=1\nremote.log.manager.copy.max.bytes.per.second=1000")
+    assert throttled.options["s3.upload_rate"] == "1000"
 
 
 @test

@@ -228,7 +228,7 @@ def a_users_rules_hold_for_keys_topics_and_verbs():
         r.call("HSET", "shop:h", "f", "v")
         r.call("ACL", "SETUSER", "ada", "resetkeys", "~shop:*", "%W~drop:*", "-hgetall", "-pttl", "-select")
         admin(node, "acl", "add", "--deny", "ada", "all", "key:shop:secret")
-        assert browse(ada)[1] == {b"shop:": 2, b"drop:": 1}
+        assert browse(ada)[1] == {b"shop:": 2}
         assert "ttl_ms" not in ask(ada, "key", name="shop:a")
         for name in ("shop:secret", "bank:a", "bank:absent", "drop:a", "shop:h"):
             ask(ada, "key", 401, name=name)

@@ -133,9 +133,9 @@ def deleting_needs_the_native_permissions():
 def an_existing_user_keeps_its_tags():
     with Node(*SMALL).start() as node:
         for words, warning, tags in [
-            (["one", "monitoring"], "", "monitoring"),
-            (["two"], "tags are kept: monitoring", "monitoring"),
-            (["two", "kafka"], "replace: monitoring", "kafka"),
+            (["one", "management"], "", "management"),
+            (["two"], "tags are kept: management", "management"),
+            (["two", "kafka"], "replace: management", "kafka"),
             (["two", ""], "replace: kafka", ""),
         ]:
             said = gomsgctl("-d", node.data, "user", "add", "ada", *words).stderr

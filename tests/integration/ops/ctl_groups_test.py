@@ -161,7 +161,7 @@ def any_node_answers_for_the_cluster():
         ctl(first, "check", "healthy", code=1)
         second.kill()
         eventually(lambda: "no majority" in ctl(first, "why", "writes"), retry=UNREACHABLE)
-        assert "are missing" in ctl(first, "groups")
+        assert "no majority" in ctl(first, "groups", code=1)
         picture = rows(first, "top", "--interval=50ms")
         assert "keys" not in picture["totals"] and ["no majority"] in [n["alarms"] for n in picture["nodes"]]
         ctl(first, "groups", "reset", "g00", "0", code=1)

@@ -51,8 +51,9 @@ def the_last_node_does_not_say_that_all_is_well():
         missed = {n["name"] for n in first.ctl("cluster", "nodes") if "no connection" in n["notes"]}
         assert missed == {n.name for n in others}, missed
         assert sorted(n["running"] for n in api_of(first).get("/nodes")) == [False, False, True]
-        assert api_of(first).get("/queues")[0]["state"] == "minority"
-        said = subprocess.run([GOMSGCTL, "-d", first.data, "consumers"], capture_output=True, check=True)
+        assert api_of(first).get("/queues/%2F/q")["state"] == "minority"
+        api_of(first).get("/queues", 503)
+        said = subprocess.run([GOMSGCTL, "-d", first.data, "connections"], capture_output=True, check=True)
         assert said.stderr.count(b"may be missing") == 2, said
 
 

@@ -146,6 +146,26 @@ def only_the_one_who_disabled_a_user_enables_it():
         assert redis(node, "on", "pw").pipeline([("GET", "k")])[0].args[0].startswith("NOPERM")
 
 
+@test
+def a_restart_does_not_grant_the_default_vhost_again():
+    def in_default_vhost():
+        return sorted(row["user"] for row in node.ctl("permission", "list") if row["user"] != "guest")
+
+    def declare(**permissions):
+        users = [{"name": name, "password": "pw", **more} for name, more in permissions.items()]
+        Path(folder, "a.yaml").write_text(json.dumps({"users": users}))
+
+    with mounted({"a.yaml": ""}) as folder, Node(*SMALL, "--node.definitions=" + folder) as node:
+        declare(deleted={}, emptied={}, narrowed={}, revoked={})
+        node.start()
+        assert in_default_vhost() == ["deleted", "emptied", "narrowed", "revoked"]
+        ctl(node, "permission", "delete", "revoked", "/")
+        ctl(node, "user", "delete", "deleted")
+        declare(deleted={}, emptied={"permissions": []}, narrowed={"permissions": [{"vhost": "/", **ALL}]}, revoked={})
+        node.restart()
+        assert in_default_vhost() == ["deleted", "narrowed"]
+
+
 ONCE = {"once.yaml": "{first_start_only: true, users: [{name: ada, password: pw}, {name: bob, password: pw}]}"}
 
 

@@ -1,12 +1,17 @@
 #!/usr/bin/env python3
 """The unplanned paths of standby clusters and backups, and the advice that leads through them."""
 
+import contextlib
 import json
 import os
 import re
 import shutil
 import site
+import socket
 import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -15,6 +20,7 @@ from backups import back_up, ctl
 from linked_clusters import (
     Region,
     add_backlog,
+    await_key,
     delete_records,
     follow,
     messages,
@@ -26,7 +32,9 @@ from linked_clusters import (
     share_start,
 )
 from local_cluster import node_id, partitions
+from migration import Relay
 from node import UNREACHABLE, eventually
+from refusals import refusal as error_of
 from runner import run_tests, test
 from server_checks import expect_errors
 
@@ -179,15 +187,127 @@ def a_drill_leaves_production_alone():
         assert "test" not in json.dumps(b.gomsg("topics"))
 
 
+@test("faults", cases={"a_replaced_source_refuses_writes_until_it_is_released": ("release",)})
+@test("slow", "faults", cases={"a_replaced_source_without_its_link_is_independent": ("delete",)})
+def a_replaced_source_refuses_writes(command):
+    with regions(1, 1) as (a, b):
+        follow(a, b)
+        call(a, "SET", "k", "old")
+        b.link("promote", "--force")
+
+        def refuses():
+            return (error_of(a.members[0].resp().call, "SET", "k", "old") or "").startswith("READONLY")
+
+        eventually(refuses)
+        b.kill()
+        a.restart()
+        assert refuses() and a.members[0].resp().call("GET", "k") == b"old"
+        assert "gomsgctl link release" in why(a)
+        a.link(command)
+        call(a, "SET", "k", "new")
+        assert ("gomsgctl link release" in why(a)) == (command == "delete")
+
+
+@test("slow", "faults")
+def an_earlier_promotion_of_a_new_standby_does_not_replace_the_source():
+    with regions(1, 1) as (a, b):
+        follow(a, b)
+        a.link("delete")
+        b.link("promote")
+        b.link("delete")
+        b.link("create", a.address, "--discard")
+        b.catch_up()
+        assert "refuses writes" not in a.members[0].log()
+        b.link("promote", "--force")
+        assert a.status()["role"] == "demoted"
+
+
+@test("slow", "faults")
+def a_standby_that_follows_another_source_replaces_only_the_former():
+    with regions(1, 1) as (a, b), Region(1) as c:
+        c.start().wait_healthy(60)
+        follow(a, b)
+        b.link("drill")
+        b.link("create", c.address, "--discard")
+        b.catch_up()
+        assert c.status()["role"] == "source" and "refuses writes" not in c.members[0].log()
+        eventually(lambda: a.status()["role"] == "demoted")
+        a.link("release")
+        call(a, "SET", "k", "v")
+
+
+class AttachRelay(Relay):
+    """Forwards to a source's link port. Once the source has a link, its answers wait until `resumed` is set."""
+
+    def __init__(self, source):
+        host, port = source.address.split(":")
+        self.source, self.resumed = source, threading.Event()
+        super().__init__(int(port), host)
+
+    def carry(self, source, sink, upwards):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                if not upwards and not self.resumed.is_set() and self.source.gomsg("link", "list"):
+                    self.resumed.wait()
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_RDWR)
+
+
+@test("slow", "faults")
+def a_standby_that_attaches_during_a_drill_does_not_replace_its_new_source():
+    with regions(1, 1) as (a, b), Region(1) as c, ThreadPoolExecutor() as pool:
+        c.start().wait_healthy(60)
+        c.add_user()
+        follow(a, b)
+        b.link("drill")
+        relay = AttachRelay(c)
+        creation = pool.submit(b.link, "create", relay.address, "--discard")
+        try:
+            # The source acts on the standby's status before it reports it.
+            await_finding(c, "the other cluster has no link to this one")
+            assert c.status()["role"] == "source"
+            call(c, "SET", "k", "v")
+        finally:
+            relay.resumed.set()
+        creation.result()
+        b.catch_up()
+        await_key(b, "k", b"v")
+        assert "was promoted" not in c.members[0].log()
+
+
+@test("slow", "faults")
+def a_drill_for_another_source_does_not_hide_an_earlier_promotion():
+    with regions(1, 1) as (a, b), Region(1) as c, Region(1) as other:
+        c.start().wait_healthy(60)
+        add_shovel(a, other)
+        follow(a, b)
+        a.kill()
+        b.link("promote")
+        b.link("delete")
+        c.link("create", b.address, "--discard")
+        c.catch_up()
+        c.link("switchover")
+        b.catch_up()
+        b.link("drill")
+        a.restart()
+        eventually(lambda: a.status()["role"] == "demoted", retry=UNREACHABLE)
+        assert error_of(a.members[0].resp().call, "SET", "k", "v").startswith("READONLY")
+        time.sleep(2.5)  # it asks the other cluster again
+        a.link("promote", "--force")
+        assert "held because" in a.gomsg("shovel", "list")[0]["notes"]
+
+
 @test("slow", "faults")
 def a_promotion_becomes_a_drill_and_a_drill_a_promotion():
     with regions(1, 1) as (a, b):
         follow(a, b)
         b.link("promote", "--force")
-        call(a, "SET", "real", 1)
+        assert a.status()["role"] == "demoted"
         assert "--discard" not in why(a) + why(b)
         assert "loses the messages that its shovels have taken" in why(b)
         follow_advice(b, b.link("rejoin", "--discard", code=1))
+        eventually(lambda: a.status()["role"] == "source")
+        call(a, "SET", "real", 1)
         follow_advice(b, why(b))
         b.catch_up()
         b.link("drill")

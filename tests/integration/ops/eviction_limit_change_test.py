@@ -1,7 +1,10 @@
 """A change of the memory options evicts no key that the new values have room for."""
 
 import os
+import signal
 import site
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -12,6 +15,7 @@ from node_stats_readers import info
 from noisy_neighbour import MIB, configure, engine_metric, repeat_for
 from routed_clients import RoutedRedis
 from runner import run_tests, test
+from server_checks import expect_errors
 from tls_nodes import reload
 from wire import Resp, RespError
 
@@ -131,6 +135,27 @@ def a_transaction_is_one_change_while_it_waits_for_other_threads():
         eventually(lambda: redis.call("DBSIZE") < KEYS / 2)
 
 
+@test("slow")
+def eviction_goes_on_between_long_transactions():
+    def repeat_transaction():
+        client = Resp(node.ports["resp"])
+        while not stopped.is_set():
+            client.pipeline([("MULTI",), ("CLIENT", "LIST"), ("EVAL", "for i = 1, 300000 do end", 0), ("EXEC",)] * 20)
+
+    stopped = threading.Event()
+    with Node("--node.threads=2", LRU) as node, ThreadPoolExecutor() as pool:
+        redis = Resp(node.start().ports["resp"])
+        fill(redis)
+        clients = [pool.submit(repeat_transaction) for _ in range(4)]
+        try:
+            redis.pipeline([("MULTI",), ("CONFIG", "SET", "maxmemory", "1mb"), ("EXEC",)])
+            eventually(lambda: redis.call("DBSIZE") < KEYS / 2)
+        finally:
+            stopped.set()
+        for client in clients:
+            client.result()
+
+
 @test
 def an_eviction_that_waited_for_a_transaction_obeys_its_new_policy():
     """The eviction is due before the transaction, and waits for the partition that the script holds."""
@@ -148,8 +173,6 @@ def an_eviction_that_waited_for_a_transaction_obeys_its_new_policy():
 
 @test
 def a_confirmed_policy_outlasts_the_commit_of_an_earlier_change():
-    """Within a transaction, CONFIG SET does not wait, so the earlier change commits after the later OK."""
-
     def configure_in_transaction(redis, *pairs):
         assert redis.pipeline([("MULTI",), ("CONFIG", "SET", *pairs), ("EXEC",)])[-1] == [b"OK"]
 
@@ -183,14 +206,13 @@ def config_set_waits_for_all_nodes(mode, name):
 
 
 @test
-def an_uncommitted_value_is_confirmed_only_after_its_commit():
-    """The transaction has applied the value on this node before the second CONFIG SET names it again."""
+def a_transaction_waits_for_all_nodes():
     with Cluster(3, "--resp.mode=cluster") as cluster:
         healthy(cluster)
         clients = [Resp(node.ports["resp"]) for node in cluster.members]
         for redis, policy in zip(clients * 10, (b"allkeys-lru", b"noeviction") * 15, strict=True):
             change = ("CONFIG", "SET", "kv.maxmemory_policy", policy)
-            assert redis.pipeline([("MULTI",), change, ("EXEC",), change])[-1] == b"OK"
+            assert redis.pipeline([("MULTI",), change, ("EXEC",)])[-1] == [b"OK"]
             assert {other.call("CONFIG", "GET", "maxmemory-policy")[1] for other in clients} == {policy}
 
 
@@ -209,9 +231,95 @@ def a_policy_is_not_confirmed_without_a_majority():
         assert policy_of(survivor) == b"allkeys-lru"
 
 
+def by_command(node, policy, limit):
+    try:
+        return node.resp(30).pipeline([("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", policy)])
+    except EOFError:  # a primary that loses its lease closes its connections
+        return [RespError()]
+
+
+def by_transaction(node, policy, limit):
+    change = ("CONFIG", "SET", "maxmemory", limit), ("PING",), ("CONFIG", "SET", "maxmemory-policy", policy)
+    replies = node.resp(30).pipeline([("MULTI",), *change, ("EXEC",)])
+    assert isinstance(replies[-1], list), replies
+    return replies[-1][::2]
+
+
+def by_reload(node, policy, limit):
+    write_kv_options(node, maxmemory_policy=policy, maxmemory=limit)
+    node.signal(signal.SIGHUP)
+    eventually(lambda: "the configuration was not reloaded" in node.log())
+    return [RespError()]
+
+
+@test(
+    "slow",
+    "faults",
+    cases={
+        f"a_failed_{how.__name__[3:]}_in_{mode}_mode_evicts_nothing": (how, mode)
+        for how, mode in [
+            (by_command, "cluster"),
+            (by_command, "primary"),
+            (by_transaction, "cluster"),
+            (by_reload, "cluster"),
+        ]
+    },
+)
+def a_failed_change_applies_whole_or_not_at_all(change, mode):
+    """Either half of each change would evict keys. A change that has timed out may still commit."""
+    settings = [(b"allkeys-lru", b"%d" % (500 * MIB)), (b"noeviction", b"%d" % (MIB // 4))]
+
+    def in_force():
+        return policy_of(node), node.resp().call("CONFIG", "GET", "maxmemory")[1]
+
+    expect_errors("the configuration was not reloaded")
+    with cluster_with_file(f"--resp.mode={mode}", maxmemory_policy="allkeys-lru", maxmemory=500 * MIB) as cluster:
+        cluster.form()
+        healthy(cluster)
+        node = primary_of(cluster) if mode == "primary" else cluster.controller()
+        redis = node.resp() if mode == "primary" else RoutedRedis(cluster.members)
+        fill(redis)
+        for before, after in [settings] + [settings[::-1]] * (change is by_command):  # MULTI is refused above the limit
+            assert by_command(node, *before) == [b"OK"]
+            others = [other for other in cluster.members if other is not node]
+            for other in others:
+                other.pause()
+            replies = change(node, *(value.decode() for value in after))
+            assert all(isinstance(reply, RespError) for reply in replies) and in_force() == before, replies
+            for other in others:
+                other.resume()
+            healthy(cluster)
+            assert in_force() in (before, after)
+        assert (
+            sum(n.resp().call("DBSIZE") for n in ([primary_of(cluster)] if mode == "primary" else cluster.members))
+            == KEYS
+        )
+
+
+@test
+def an_invalid_value_changes_nothing():
+    with Cluster(3) as cluster:
+        healthy(cluster)
+        redis = cluster.nodes[1].resp()
+        names = "maxmemory", "maxmemory-policy", "slowlog-max-len", "cluster.lease"
+        before = redis.call("CONFIG", "GET", *names)
+        valid = "maxmemory", "1mb", "maxmemory-policy", "allkeys-lru", "slowlog-max-len", 1
+        for invalid in ("kv.ack", "all"), ("node.threads", 7), ("cluster.lease", "500s"):
+            assert isinstance(redis.pipeline([("CONFIG", "SET", *valid, *invalid)])[0], RespError), invalid
+            assert redis.call("CONFIG", "GET", *names) == before
+        # Each of the two timers is valid only with the other.
+        redis.call(
+            "CONFIG", "SET", *valid, "cluster.lease", "130s", "cluster.failure_timeout", "140s", "requirepass", "p"
+        )
+        assert redis.call("AUTH", "p") and redis.call("CONFIG", "GET", "slowlog-max-len")[1] == b"1"
+        limits = [Resp(node.control).call("CONFIG", "GET", "maxmemory")[1] for node in cluster.members]
+        assert limits == [b"1048576", b"0", b"0"]
+        redis.call("CONFIG", "SET", "cluster.lease", "4s")
+
+
 @test
 def a_confirmed_limit_outlasts_the_commit_of_an_earlier_one():
-    """In primary mode, the limit is shared too. Within a transaction, CONFIG SET does not wait for that."""
+    """In primary mode, the limit is shared too."""
 
     def limit_of(node):
         return int(Resp(node.ports["resp"]).call("CONFIG", "GET", "maxmemory")[1])

@@ -11,7 +11,7 @@ from amqp_cluster import formed
 from console_fixtures import fill
 from kafka_groups import SMALL, Consumer, commit
 from kafka_txn import Brokers, Producer, ask
-from local_cluster import Cluster
+from local_cluster import Cluster, healthy
 from node import Node, eventually
 from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, batch
@@ -36,6 +36,22 @@ def exhaust_disk_budget_of_queues(node):
     eventually(lambda: c.declare("payroll", passive=True)[1] == 1000)
     ctl(node, "config", "set", "amqp.disk_budget", "1")
     eventually(lambda: "payroll" in str(admin(node, "check", "alarms")), every=0.1)
+
+
+@test("slow")
+def a_client_that_ignores_redirects_is_named():
+    with Cluster(3) as cluster:
+        healthy(cluster)
+        node, asked, _ = cluster.members
+        writes = [("SET", f"k{n}", 1) for n in range(100)]
+        client = node.resp()
+        assert "MOVED" in str(client.pipeline(writes))
+        assert "redirects_ignored" not in codes(asked)  # a cluster client's pipeline can get as many at once
+        eventually(lambda: client.pipeline(writes) and "redirects_ignored" in codes(asked), every=0.5)
+        address = re.search(r"addr=(\S+)", client.call("CLIENT", "INFO").decode())[1]
+        for report in str(admin(asked, "why")), str(admin(asked, "doctor")), node.log():
+            assert address in report and "resp.mode primary" in report, report
+        ctl(asked, "check", "findings")  # the client may work, as Lettuce does with an old slot map
 
 
 @test

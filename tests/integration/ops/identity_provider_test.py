@@ -49,6 +49,7 @@ def the_first_login_with_a_new_key_works():
         admin(node, "user", "external", "ada")
         assert http(node, token, "/metrics")[0] == 403 and http(node, "rubbish", "/api/whoami")[0] == 401
         admin(node, "user", "tags", "ada", "monitoring")
+        admin(node, "permission", "set", "ada", "/")
         assert refusal(redis, node, idp.token(iss="https://other.example"))
         idp.rotate()
         token, invented = idp.token(), [idp.token(kid=f"x{i}") for i in range(6)]

@@ -138,7 +138,7 @@ def rabbitmq_user_and_health_checks():
 def health_checks_fail_until_the_node_is_ready():
     with Container() as c:
         seeds = "--cluster.seeds=127.0.0.1:9000,127.0.0.1:9001,127.0.0.1:9002"
-        assert c.start(seeds, until="alive")
+        assert c.start(seeds, "--cluster.secret=s", until="alive")
         checks = [
             "rabbitmq-diagnostics -q ping",
             "rabbitmqctl status",

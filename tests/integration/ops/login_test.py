@@ -72,6 +72,7 @@ def one_password_serves_every_protocol_and_mechanism():
     with Node(*FAR) as node:
         node.start()
         admin(node, "user", "add", "ada", "correct-horse", "monitoring")
+        admin(node, "permission", "set", "ada", "/")
         for path in glob.glob(node.data + "/raft/*"):
             with open(path, "rb") as f:
                 assert b"correct-horse" not in f.read()
@@ -166,6 +167,7 @@ def strangers_are_told_to_log_in_until_that_is_switched_off():
         assert not kafka(node).is_served()
         assert [metrics(node, path=p) for p in ("/metrics", "/healthz", "/readyz")] == [401, 200, 200]
         admin(node, "user", "add", "ada", "pw")
+        Resp(node.control).call("ACL", "SETUSER", "ada", "+@all")
         assert "administrator" in refusal(resp(node, "ada", "pw").call, "CONFIG", "SET", OPEN, "true")
         admin(node, "config", "set", OPEN, "true")
         r, k, known = resp(node), kafka(node), kafka(node, "ada", "pw")
@@ -224,6 +226,7 @@ def tokens_log_in_and_expire():
         node.start()
         admin(node, "user", "external", "ada")
         admin(node, "user", "tags", "ada", "monitoring")
+        admin(node, "permission", "set", "ada", "/")
         good = issuer.token("ada")
         assert 0 < kafka(node, "", good, "OAUTHBEARER").lifetime_ms <= 600000 and metrics(node, "", good) == 200
         assert resp(node, "ada", good).call("ACL", "WHOAMI") == b"ada" and refusal(resp, node, "bob", good)
@@ -282,7 +285,7 @@ def connections_end_with_their_user_on_every_node():
             a, other = amqp(node, "ada", "pw"), amqp(node, "guest", "guest")
             control.call("GOMSG", "user", verb, "ada")
             assert not k.is_served()
-            assert r.at_end() if verb == "delete" else r.call("ACL", "WHOAMI") == b"ada", "as in Redis"
+            assert r.at_end()
             assert refusal(a.step) == "320 CONNECTION_FORCED - the user was " + word
             assert ways_in(node, "ada", "pw") == set()
             other.declare("q")

@@ -316,7 +316,7 @@ def clients_that_do_not_read_cannot_keep_many_long_pages():
             client = slow.enter_context(socket.socket())
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             client.connect(("127.0.0.1", node.ports["http"]))
-            client.sendall(b"GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n")
+            client.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
             client.recv(1)
         assert is_refused(node) and "ok" in node.http("/healthz")
         slow.close()

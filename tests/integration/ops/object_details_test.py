@@ -12,6 +12,7 @@ from console_fixtures import user, visitor
 from details_fixture import NAME, TOPIC, cluster_with_clients
 from import_access import set_quota
 from kafka_txn import Brokers, Producer
+from local_cluster import Cluster
 from node import Node, eventually
 from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, RespError, batch, longstr, shortstr
@@ -129,9 +130,11 @@ def records_are_merged_by_time_and_gaps_are_reported():
         survivor, *others = sorted([node, *others], key=lambda n: n.name == lost)
         for other in others:
             other.kill()
-        assert rows(survivor, "topic", "partitions", TOPIC)[0]["end"] is None
-        assert "could not be read" in ctl(survivor, "topic", "records", TOPIC)
-        assert not visitor(survivor, "root").get("/console/history")["whole"]
+        for _ in "with its lease", "without it":
+            assert rows(survivor, "topic", "partitions", TOPIC)[0]["end"] is None
+            assert "could not be read" in ctl(survivor, "topic", "records", TOPIC)
+            assert not visitor(survivor, "root").get("/console/history")["whole"]
+            eventually(lambda: is_refused(survivor, "root", "topics"), every=0.1)
 
 
 @test
@@ -185,6 +188,16 @@ def history_is_sampled_without_a_viewer():
             return sorted(n["samples"][-1]["published"] for n in nodes if len(n["samples"]) > 1)
 
         eventually(lambda: published() == [0, 0, 5], every=0.5)
+
+
+@test("slow")
+def a_preempted_sample_does_not_delay_the_next_ones():
+    with Cluster(1, start=False) as cluster:
+        node = cluster.nodes[1]
+        node.preload("preempted_reports")
+        cluster.form()
+        api = user(node, "root", "administrator")
+        eventually(lambda: len(api.get("/console/history")["nodes"][0]["samples"]) > 2, every=0.5)
 
 
 if __name__ == "__main__":

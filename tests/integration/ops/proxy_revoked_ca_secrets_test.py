@@ -178,6 +178,7 @@ def secrets_stay_out_of_all_logs():
             "CONFIG SET primaryauth hunter2",
             "GOMSG config set cluster.secret hunter2",
             "GOMSG user add ada hunter2",
+            "ACL SETUSER ada +@all",
             "ACL SETUSER bob >hunter2",
             "ACL DRYRUN ada AUTH hunter2",
             "HELLO 2 AUTH ada hunter2",

@@ -24,7 +24,7 @@ def restricted_administrator():
 
 def rights_beyond_redis(node, user):
     client = redis(node, user)
-    lines = "GOMSG PRODUCE orders k v", "GOMSG vhost trace off", "CONFIG SET appendfsync everysec"
+    lines = "GOMSG PRODUCE orders k v", "CONFIG SET appendfsync everysec"
     return [write(Client(node, user), "orders") == 0] + [refusal(client.call, *x.split()) is None for x in lines]
 
 
@@ -44,6 +44,7 @@ def grants_of_a_restricted_user_apply_only_to_redis():
         for user in "new", "named", "granted", "ops", "second-hand":
             assert redis(node, user).call("SET", "any", "v") == b"OK"
             assert not any(rights_beyond_redis(node, user)), user
+        assert "NOPERM" in refusal(redis(node, "named").call, "GOMSG", "vhost", "trace", "off")
         admin = Admin(node)
         admin.call("ACL", "SETUSER", "new", ">another")
         assert not any(rights_beyond_redis(node, "new"))
@@ -96,7 +97,7 @@ def changing_its_own_password_costs_a_user_nothing():
     with restricted_administrator() as (node, admin, ops):
         admin.call("ACL", "SETUSER", "ops", "~orders")
         ops.call("ACL", "SETUSER", "ops", "resetpass", ">" + PASSWORD)
-        assert rights_beyond_redis(node, "ops") == [False, True, False, False]
+        assert rights_beyond_redis(node, "ops") == [False, True, False]
 
 
 if __name__ == "__main__":

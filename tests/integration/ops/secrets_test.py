@@ -10,7 +10,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_methods import count, publish
-from backups import back_up, restored
+from backups import back_up, ctl, restored
 from console_fixtures import user
 from local_cluster import Cluster
 from management import Api
@@ -119,6 +119,28 @@ def an_encrypted_uri_is_in_no_file_and_needs_its_key():
         parameter = {"component": "shovel", "vhost": "/", "name": "other", "value": encrypted}
         api_of(node)("POST", "/definitions", {"parameters": [parameter]})
         assert api_of(node).get("/parameters/shovel/%2F/other")["value"] == encrypted
+
+
+@test
+def without_a_key_a_backup_has_no_passwords():
+    with Node(*SMALL).start() as node, tempfile.TemporaryDirectory() as folder:
+        user(node, "ada", "administrator")
+        value = add_shovel(node, node)
+        uris = [f"amqp://ada:{PASSWORD}/@host", f"amqp://a%3A{PASSWORD}%40host", f"amqps://host?password={PASSWORD}"]
+        parameters = [
+            {"component": "federation-upstream", "vhost": "/", "name": "u", "value": {"uri": uris}},
+            {"component": "federation-upstream-set", "vhost": "/", "name": "s", "value": [{"uri": value["dest-uri"]}]},
+        ]
+        api_of(node)("POST", "/definitions", {"parameters": parameters})
+        back_up(node, folder + "/backup")
+        assert files_with(folder, "src-queue") and not files_with(folder, PASSWORD)
+        assert shovel_value(node) == value
+        with restored(folder + "/backup") as copy:
+            assert json.dumps(shovel_value(copy)).replace("PASSWORD-NOT-IN-BACKUP", PASSWORD) == json.dumps(value)
+            assert "set the parameter again" in api_of(copy).get("/shovels")[0]["reason"]
+            assert "set the parameter again" in ctl("-d", copy.data, "shovel", "enable", "s", code=1)
+            add_shovel(copy, copy)
+            assert_moves_a_message(copy)
 
 
 @test

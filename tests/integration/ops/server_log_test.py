@@ -2,6 +2,7 @@
 """The server log: JSON format, client errors, rebalances, crash reports and the version."""
 
 import contextlib
+import ctypes
 import json
 import os
 import re
@@ -90,7 +91,8 @@ def a_fatal_signal_on_any_thread_leaves_a_report():
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     for number, thread in (signal.SIGSEGV, "worker"), (signal.SIGBUS, "sync"), (signal.SIGABRT, "gomsgd"):
         with json_node() as node:
-            os.kill(thread_ids(node, thread)[0], number)  # Linux prefers that thread unless it blocks the signal
+            # With kill, any thread could take the signal.
+            assert ctypes.CDLL(None).tgkill(node.pid, thread_ids(node, thread)[0], number) == 0
             assert node.wait(crash=True) == -number
             (crash,) = events(node, "crashed")
             assert (crash["signal"], crash["version"]) == (number.name, version_of("gomsgd"))

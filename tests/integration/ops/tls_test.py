@@ -331,7 +331,7 @@ def monitoring_over_tls():
             assert b'gomsg_tls_handshakes_total{result="full"} 1\n' in c.getresponse().read()
         c.close()
         s = Stream(port, tls=ca.context("client"))
-        ask = b"GET /metrics HTTP/1.1\r\nHost: x\r\n"
+        ask = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n"
         s.send((ask + b"\r\n") * 50 + ask + b"Connection: close\r\n\r\n")
         assert s.at_end() and s.buffer.count(b"HTTP/1.1 200 OK") == 51
         s.close()

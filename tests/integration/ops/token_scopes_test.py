@@ -44,7 +44,7 @@ def survives_login(node, admin, token, command, *credentials):
 def another_login_ends_what_only_the_token_allowed():
     with scoped_node() as (node, idp, admin):
         admin.call("ACL", "SETUSER", "weak", "on", ">" + PASSWORD, "+ping")
-        admin.user("strong")
+        admin.user("strong", "administrator")
         full, weak = idp.token(ALL_OF_REDIS), idp.token("redis:+ping")
         logins = [full], ["strong", PASSWORD], [weak], ["weak", PASSWORD]
         commands = "SUBSCRIBE news", "PSUBSCRIBE n*", "SSUBSCRIBE news", "MONITOR", "CLIENT TRACKING ON BCAST"

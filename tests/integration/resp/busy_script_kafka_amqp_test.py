@@ -2,10 +2,12 @@
 """Kafka and AMQP clients are served during a Redis script, which stays atomic for everybody else."""
 
 import base64
+import contextlib
 import json
 import select
 import site
 import threading
+import time
 import urllib.request
 from pathlib import Path
 
@@ -109,6 +111,36 @@ def one_endless_library_call():
         use_both(n, "g")
         assert str(client(n).pipeline([("PING",)])[0]).startswith("BUSY") and is_waiting(runner)
         n.kill()
+
+
+def watchdog_sleeps(node):
+    """How often the thread has gone to sleep; None while it is running."""
+    threads = [(task / "status").read_text() for task in Path(f"/proc/{node.pid}/task").glob("*/") if is_watchdog(task)]
+    if len(threads) != 1 or "State:\tS" not in threads[0]:
+        return None
+    return int(threads[0].split("\nvoluntary_ctxt_switches:")[1].split()[0])
+
+
+def is_watchdog(task):
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return (task / "comm").read_text() == "script-watchdog\n"
+    return False
+
+
+@test
+def the_watchdog_does_not_poll():
+    with Node("--node.threads=1", *NEVER_BUSY) as n:
+        c = client(n.start())
+
+        def wakes_at_most_once():  # a preempted script wakes it more often
+            time.sleep(0.05)
+            before = watchdog_sleeps(n)
+            c.call("EVAL", "for i = 1, 500000 do end", 0)
+            time.sleep(0.05)
+            after = watchdog_sleeps(n)
+            return before is not None and after is not None and after - before <= 1
+
+        eventually(wakes_at_most_once)
 
 
 @test

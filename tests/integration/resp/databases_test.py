@@ -101,21 +101,21 @@ def a_capture_covers_only_its_database() -> None:
 
 
 @test
-def lowering_the_option_keeps_the_keys_and_warns() -> None:
+def lowering_the_option_hides_no_key() -> None:
     with Node(*SMALL).start() as node:
         check_limit(node, 16)
         ctl(node, "config", "set", "resp.databases", "256")
         fill(node)
-        assert "cannot select" not in str(admin(node, "doctor"))
+        assert "beyond the configured" not in str(admin(node, "doctor"))
         ctl(node, "config", "set", "resp.databases", "1")
-        check_limit(node, 1)
+        assert contents(node) == FILLED
         eventually(lambda: 'keys=6 hint="raise resp.databases to 256"' in node.log())
         node.restart()
         eventually(lambda: 'keys=5 hint="raise resp.databases to 256"' in node.log())
-        assert "cannot select: 5" in str(admin(node, "doctor"))
-        assert in_use(node) == list(FILLED)
-        ctl(node, "config", "set", "resp.databases", "256")
+        assert "beyond the configured number: 5" in str(admin(node, "doctor"))
         assert contents(node) == FILLED
+        connect(node).call("FLUSHALL")
+        check_limit(node, 16)
 
 
 @test

@@ -12,16 +12,16 @@ import urllib.error
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from bus_client import HELLO, PROOF, REFUSED, TUNNEL, connect, exchange, strangers_hello
 from local_cluster import Cluster, healthy, node_id
 from node import Node, eventually, free_port
 from runner import run_tests, test
 from tls_nodes import Authority
-from wire import Resp, crc32c
+from wire import Resp
 
 SECRET = "the-secret-of-this-test-cluster"
 REMOTE = "127.0.0.6"  # a proxy's source address, which does not count as local
 MAX_CONNECTIONS = 60
-HELLO, PROOF, REFUSED, TUNNEL = range(0xFFF0, 0xFFF4)
 
 
 def listen(node, name="forward"):
@@ -167,16 +167,9 @@ def check_limits(primary, relay, other):
     wait_for_reply(other, b"PONG", "PING")
 
 
-def exchange(bus, kind, payload):
-    body = struct.pack(">HHQ", kind, 0, 0) + payload
-    bus.send(struct.pack(">II", len(body) + 4, crc32c(body)) + body)
-    size, _, kind, _, _ = struct.unpack(">IIHHQ", bus.read(20))
-    return kind, bus.read(size - 16)
-
-
 def open_tunnel(primary, mine, secret, sent_flags=0):
     """The frame type with which the primary answers the proof."""
-    bus, header = Resp(primary.bus), bytes(17) + b"\x0b127.0.0.6:1" * 2 + b"\0"
+    bus, header = connect(primary.bus, SECRET), bytes(17) + b"\x0b127.0.0.6:1" * 2 + b"\0"
     kind, theirs = exchange(bus, TUNNEL, mine)
     assert kind == HELLO
     text = b"gomsg bus dialler" + b"".join(struct.pack(">I", len(part)) + part for part in (mine + header, theirs))
@@ -184,8 +177,8 @@ def open_tunnel(primary, mine, secret, sent_flags=0):
 
 
 def check_only_members_open_tunnels(primary, relay):
-    stranger = struct.pack(">HB16s16sQIQIIII32sB", 1, 0, b"", b"stranger", 1, 77, 1, 8, 1, 99, 500, b"", 0)  # a hello
-    member = exchange(Resp(relay.bus), HELLO, stranger)[1]
+    stranger = strangers_hello()
+    member = exchange(connect(relay.bus, SECRET), HELLO, stranger)[1]
     assert open_tunnel(primary, member, SECRET) == PROOF
     assert open_tunnel(primary, member, "wrong") == REFUSED
     assert open_tunnel(primary, member, SECRET, sent_flags=1) == REFUSED

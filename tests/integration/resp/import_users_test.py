@@ -47,11 +47,12 @@ def source_and_target():
         yield redis, node
 
 
-@test(cases={"control_socket": (False,), "loopback_without_login": (True,)})
-def the_same_clients_have_the_same_rights(by_port):
+@test
+def the_same_clients_have_the_same_rights():
     with source_and_target() as (redis, node):
         set_users(redis, **USERS, default="resetpass >word -del")
-        words = *where(redis), "--peer-user", "root", *(("-s", f"127.0.0.1:{node.ports['resp']}") if by_port else ())
+        words = *where(redis), "--peer-user", "root"
+        assert "temporary administrator" in imported(node, *words, "-s", f"127.0.0.1:{node.ports['resp']}", code=1).said
         assert imported(node, *words, "--dry-run").access["copied"] == {"users": 6}
         assert user_names(node) == ["guest"] and node.resp().call("DBSIZE") == 0
         done = imported(node, *words)

@@ -246,16 +246,30 @@ def a_sink_repeats_nothing_of_an_interrupted_window():
 
 
 @test
-def growing_into_cluster_mode_reports_hidden_databases():
+def growing_into_cluster_mode_hides_no_database():
     with Cluster(1, start=False) as cluster:
         (node,) = cluster.members
         with Node(EIGHT, data=node.root, keep=True).start() as alone:
             fill(alone, (1, 5), size=3)
             expected = contents([alone], (1, 5))
         cluster.form()
-        eventually(lambda: "cluster_databases to 6" in node.log() and "cannot select" in str(admin(node, "doctor")))
+        assert contents([node], (1, 5)) == expected
+        eventually(lambda: node.resp().call("CONFIG", "GET", "cluster-databases")[1] == b"6")
         change_mode([node], "primary")
         assert contents([node], (1, 5)) == expected
+
+
+@test
+def a_node_without_keys_of_a_high_database_selects_it_after_growth():
+    """A cluster client selects its database on every node."""
+    with Cluster(1, "--resp.databases=64", start=False) as cluster:
+        (node,) = cluster.members
+        with Node(EIGHT, "--resp.databases=64", data=node.root, keep=True).start() as alone:
+            fill(alone, (40,), size=3)
+        cluster.form()
+        eventually(lambda: node.resp().call("CONFIG", "GET", "cluster-databases")[1] == b"16")
+        node.resp().call("FLUSHALL")
+        assert node.resp().call("SELECT", 40) == b"OK"
 
 
 @test

@@ -214,7 +214,7 @@ def readers_on_replicas_follow_their_slots_through_a_split():
         followed = [s for s in map(str, range(20)) if str(get(node, s)).startswith("MOVED")]
         readers = {s: blocked_reader(node, s, readonly=True) for s in followed}
         node.ctl("config", "set", "cluster.total_partitions", "6")
-        eventually(lambda: len(connect(node).call("CLUSTER", "SLOTS")) >= 6)
+        eventually(lambda: node.ctl("partitions", "splits")["phase"] == "done", 120)
         for stream, reader in readers.items():
             add = [("XADD", stream, 1, "f", "v")]
             eventually(lambda add=add: any(connect(m).pipeline(add) == [b"1-0"] for m in cluster.members))

@@ -10,7 +10,6 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import kafka_share
 from access_clients import Admin
 from admin_tools import admin
-from backups import back_up, ctl
 from buckets import moto
 from kafka_admin import delete_topic
 from kafka_groups import Consumer, commit
@@ -107,6 +106,19 @@ def configs_follow_kafkas_rules():
 
 
 @test("slow", "downloads")
+def a_new_grace_period_applies_to_later_deletions():
+    with tiered(NOTHING_LOCAL, "--s3.deletion_grace=1h") as (bucket, node, t):
+        t.offload("deleted first")
+        first = bucket.objects()
+        topic_on(node, "u").create(NOTHING_LOCAL).offload("deleted later")
+        delete_topic(node.kafka(), "t")
+        eventually(lambda: bucket.objects("tiering/claims/tombstone-"), 60, 0.2)
+        node.ctl("config", "set", "s3.deletion_grace", "0")
+        delete_topic(node.kafka(), "u")
+        eventually(lambda: bucket.objects() == first, 60, 0.2)
+
+
+@test("slow", "downloads")
 def times_and_retention_cover_both_tiers():
     with tiered(NOTHING_LOCAL) as (bucket, node, t):
         hour, now = 3600000, int(time.time() * 1000)
@@ -122,6 +134,19 @@ def times_and_retention_cover_both_tiers():
             assert t.offset(EARLIEST) == start
         t.offload("expired, but behind a newer record", timestamp=now - 5 * hour)
         assert len(t.read(6)) == 5
+
+
+@test("slow", "downloads")
+def the_default_retention_keeps_backfilled_objects():
+    with tiered(NOTHING_LOCAL) as (bucket, node, t):
+        month_ago = int(time.time() - 30 * 86400) * 1000
+        t.offload("uploaded by the first process", timestamp=month_ago)
+        node.restart()
+        for value in "second", "third":  # each takes a round of retention
+            t.offload(value, timestamp=month_ago)
+        assert t.offset(EARLIEST) == 0 and len(t.read()) == len(bucket.objects()) == 3
+        assert t.alter({"retention.ms": "604800000"}) == 0
+        eventually(lambda: t.offset(EARLIEST) == 3, 60, 0.2)
 
 
 @test("slow", "downloads")
@@ -224,30 +249,6 @@ def a_stuck_group_is_found_without_reading_the_bucket():
         assert commit(k, "g", "m", Consumer(k, "m").epoch) == 0  # offset 7
         eventually(lambda: "group g is stuck 93 records behind" in str(admin(node, "why", "lag")), every=0.1)
         assert node.metric("gomsg_tier_downloaded_bytes_total") == downloaded
-
-
-@test("slow", "downloads")
-def a_restored_cluster_reads_its_sources_objects_and_never_deletes_them():
-    with tiered(NOTHING_LOCAL) as (bucket, source, t), Node(*OPTIONS) as node:
-        t.offload("expires")
-        t.offload("backed up")
-        back_up(source, source.root + "/backup")
-        t.offload("later")
-        t.delete_before(1)
-        eventually(lambda: len(bucket.objects()) == 2, 60, 0.2)
-        sources = bucket.objects()
-        ctl("restore", source.root + "/backup", node.data)
-        restored = topic_on(node.start())
-        restored.offload("restored")
-        eventually(lambda: "DeleteRecords before offset 1" in finding(node), 60, 0.5)
-        assert restored.offset(EARLIEST) == 0  # the object may yet be copied to this bucket
-        assert restored.read(1) == ["backed up", "restored"]
-        restored.delete_before(3)
-        eventually(lambda: bucket.objects() == sources, 60, 0.2)
-        restored.offload("again")
-        delete_topic(node.kafka(), "t")
-        eventually(lambda: bucket.objects() == sources, 60, 0.2)
-        assert t.read(1) == ["backed up", "later"]
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@
  *                      Or, instead of those: names from features/features.def; "features" draws a few;
  *                      "standby" adds a second cluster, which is promoted
  *                      Or "operator" alone, whose --faults are in disasters/disasters.c
+ *                      Or "shared-bucket" alone, whose --faults are in shared_bucket/steps.c
  *                      Or "failover" alone, which measures failover times (failover_times.h)
  *   --replicas N       2, 3 or 5 for each partition; default: 3
  *   --harsh 1          power goes and disks are lost while other nodes are away, too
@@ -32,6 +33,7 @@
 #include "failover_times.h"
 #include "faults.h"
 #include "features/runner.h"
+#include "shared_bucket/shared_bucket.h"
 #include "tests/sim/number.h"
 #include "world.h"
 
@@ -104,6 +106,8 @@ static int run(const struct options *o, const char *program)
     world.replicas = (unsigned)o->replicas;
     if (world_has_workload("operator"))
         disasters_run();
+    else if (world_has_workload("shared-bucket"))
+        shared_bucket_run();
     else if (world_has_workload("failover"))
         failover_times_run();
     else
@@ -276,6 +280,7 @@ int main(int argc, char **argv)
             clients_print_workloads();
             features_print_workloads();
             puts("operator");
+            puts("shared-bucket");
             return 0;
         } else {
             fprintf(stderr, "cluster_sim: unknown option %s; the head of cluster_sim.c lists them\n", a);

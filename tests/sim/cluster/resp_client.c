@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "client_connection.h"
+#include "protocols/resp/exec.h"
 #include "world.h"
 
 enum { PORT = 6379, TRIES = 5, LANES_MAX = 64 };
@@ -230,6 +231,8 @@ static enum outcome direct_outcome(const redisReply *reply, const char *command)
     if ((starts(command, "ACL ") || starts(command, "GOMSG ")) &&
         starts(reply->str, "ERR ")) /* the metadata change may still commit */
         return UNSURE;
+    if (strcmp(reply->str, REPLY_VIEW_OUTDATED) == 0)
+        return REFUSED;
     if (starts(reply->str, "MOVED ") || starts(reply->str, "CLUSTERDOWN ") ||
         !(refused(reply->str) || starts(reply->str, "EXECABORT ")))
         world_fail("unexpected reply to %s: %s", command, reply->str);

@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/fileio.h"
 #include "base/mem.h"
 #include "features/runner.h"
 
@@ -47,6 +48,7 @@ void machine_start(struct machine *m)
     argv[n++] = mem_printf("--cluster.seeds=%s", m->seeds != NULL ? m->seeds : seeds);
     argv[n++] = mem_printf("--cluster.listen=10.0.0.%u:9000", m->host);
     argv[n++] = mem_printf("--resp.listen=10.0.0.%u:6379", m->host);
+    argv[n++] = mem_strdup("--resp.replica_port_offset=0");
     argv[n++] = mem_printf("--kafka.listen=10.0.0.%u:9092", m->host);
     argv[n++] = mem_printf("--amqp.listen=10.0.0.%u:5672", m->host);
     argv[n++] = mem_printf("--cluster.total_partitions=%u", world.partitions);
@@ -56,7 +58,8 @@ void machine_start(struct machine *m)
     argv[n++] = mem_printf("--log.fsync=%s", world.fsync_always ? "always" : "interval");
     if (m->host % 2 == 1) /* the declaring node decides, so both kinds occur */
         argv[n++] = mem_strdup("--amqp.non_durable_queues=memory");
-    if (world_has_workload("standby") || world_has_workload("operator")) {
+    if (world_has_workload("standby") || world_has_workload("operator") ||
+        world_has_workload("shared-bucket")) {
         argv[n++] = mem_printf("--cluster.link_listen=10.0.0.%u:9001", m->host);
         argv[n++] = mem_printf("--cluster.link_secret=%032d", 0);
     }
@@ -81,15 +84,17 @@ void machine_start(struct machine *m)
     if (world.replicas == 2 ||
         (feature_is_selected("reassignment") && world.seed % 2 == 0 && m->host < STANDBY_HOST))
         argv[n++] = mem_strdup("--cluster.min_insync=2");
-    if (feature_is_selected("shovel") && world.seed % 2 == 0)
+    if (world.seed % 2 == 0)
         argv[n++] = mem_printf("--security.encryption_key=%032d", 0);
     if (world.topic_is_corrupt)
         argv[n++] = mem_strdup("--log.scrub_interval=2s");
     if (world.seed % 4 == 3)
         argv[n++] = mem_strdup("--log.erase_interval=1s");
-    if (feature_is_selected("tiered"))
+    if (world_has_bucket()) {
         argv[n++] = mem_strdup("--s3.bucket=" WORLD_BUCKET);
-    if (feature_is_selected("compaction") || feature_is_selected("tiered") || world.seed % 4 == 3)
+        argv[n++] = mem_printf("--s3.deletion_grace=%us", world.deletion_grace_s);
+    }
+    if (feature_is_selected("compaction") || world_has_bucket() || world.seed % 4 == 3)
         argv[n++] = mem_strdup("--log.cleaner_interval=500ms");
     for (const char *const *fixed =
              (const char *const[]){"--http.listen=", "--cluster.secret=sim",
@@ -218,6 +223,21 @@ bool world_has_workload(const char *name)
     return world.clients != NULL && world_listed(world.clients, name);
 }
 
+bool world_has_bucket(void)
+{
+    return feature_is_selected("tiered") || world_has_workload("shared-bucket");
+}
+
+void world_make_bucket(void)
+{
+    CHECK(file_remove_tree(WORLD_BUCKET) == 0 && mkdir(WORLD_BUCKET, 0700) == 0);
+}
+
+void world_set_bucket_health(enum bucket_health health)
+{
+    ((struct world_shared *)sched_shared_of(SCHED_WORLD, sizeof(struct world_shared)))->bucket = health;
+}
+
 bool world_syncs_commits(void)
 {
     return world.fsync_always || world.default_acks;
@@ -241,6 +261,8 @@ static void make_feature_cluster(void)
     world.fsync_always = settings == 2;
     /* A non-durable queue has ack level quorum by default. */
     world.default_acks = settings > 2 && !feature_is_selected("non-durable");
+    /* A restored or promoted cluster must write its claim within the grace period. */
+    world.deletion_grace_s = world_has_workload("standby") || world_has_workload("backup") ? 20 : 1;
     world.seeds = sched_below(2) == 0 && world.replicas <= 3 ? 3 : MACHINES_MAX;
     note_settings();
     while (world.machines < world.seeds)

@@ -73,6 +73,7 @@ struct world {
     bool harsh;            /* faults that not every replica was whole for */
     unsigned partitions;
     unsigned added_partitions; /* set when the workload that adds them is judged */
+    unsigned deletion_grace_s; /* s3.deletion_grace */
     unsigned pace_ms;          /* the longest pause between two operations of a client */
 };
 
@@ -86,6 +87,10 @@ void world_make(void);
 bool world_listed(const char *list, const char *name);
 /* Whether --clients names this workload. */
 bool world_has_workload(const char *name);
+bool world_has_bucket(void);
+/* Creates the bucket, empty. */
+void world_make_bucket(void);
+void world_set_bucket_health(enum bucket_health health);
 /* Whether writes at ack level quorum or above survive any power failure. */
 bool world_syncs_commits(void);
 void world_end(void);

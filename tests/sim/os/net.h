@@ -2,7 +2,7 @@
  * pieces, or not at all.
  *
  *   net.c         hosts, connections, what is on its way, cuts
- *   net_calls.c   the wrapped calls: sockets, epoll, poll, eventfd, signalfd
+ *   net_calls.c   the wrapped calls: sockets, epoll, poll, eventfd, signalfd, timerfd
  *
  * A host is a machine with one address, 10.0.0.<host>; 127.0.0.1 is the own one. What is sent stands
  * in the receiver's queue with the time at which it arrives. A cut loses nothing of an open

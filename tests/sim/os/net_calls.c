@@ -1,5 +1,5 @@
-/* Sockets, epoll, poll, eventfd and signalfd for the processes of a run. A descriptor is a real one
- * that means nothing, so that numbers are the kernel's and close(2) is what it always was. */
+/* Sockets, epoll, poll, eventfd, signalfd and timerfd for the processes of a run. A descriptor is a real
+ * one that means nothing, so that numbers are the kernel's and close(2) is what it always was. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -15,11 +15,13 @@
 #include <sys/mman.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/timerfd.h>
 #include <sys/uio.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "clock.h"
 #include "net_private.h"
 #include "real.h"
 
@@ -388,6 +390,15 @@ int __wrap_fcntl(int fd, int cmd, ...)
     return copy;
 }
 
+static ssize_t read_timer(struct sock *s, void *data)
+{
+    while (sched_now_ns() < s->count)
+        sched_wait(s, s->count, "timerfd");
+    s->count = SCHED_FOREVER;
+    memcpy(data, &(uint64_t){1}, 8);
+    return 8;
+}
+
 ssize_t __wrap_read(int fd, void *data, size_t n)
 {
     struct sock *s = sock_of(fd);
@@ -396,6 +407,8 @@ ssize_t __wrap_read(int fd, void *data, size_t n)
     if (s == NULL)
         return __real_read(fd, data, n);
     sched_point("read");
+    if (s->kind == TIMER)
+        return read_timer(s, data);
     if (s->kind != EVENT && s->kind != SIGNAL)
         return sock_receive(s, data, n, false);
     if (s->count == 0)
@@ -456,6 +469,35 @@ int __wrap_eventfd_write(int fd, eventfd_t value)
 int __wrap_signalfd(int fd, const sigset_t *set, int flags)
 {
     return sched_on() ? new_fd(sock_new(SIGNAL)) : __real_signalfd(fd, set, flags);
+}
+
+int __real_timerfd_create(int clock, int flags);
+int __real_timerfd_settime(int fd, int flags, const struct itimerspec *value, struct itimerspec *old);
+
+/* Only relative one-shot timers with blocking reads are simulated. */
+int __wrap_timerfd_create(int clock, int flags)
+{
+    struct sock *s;
+
+    if (!sched_on())
+        return __real_timerfd_create(clock, flags);
+    CHECK((flags & TFD_NONBLOCK) == 0);
+    s = sock_new(TIMER);
+    s->count = SCHED_FOREVER;
+    return new_fd(s);
+}
+
+int __wrap_timerfd_settime(int fd, int flags, const struct itimerspec *value, struct itimerspec *old)
+{
+    struct sock *s = sock_of(fd);
+
+    if (s == NULL)
+        return __real_timerfd_settime(fd, flags, value, old);
+    CHECK(flags == 0 && old == NULL && value->it_interval.tv_sec == 0 && value->it_interval.tv_nsec == 0);
+    sched_point("timerfd_settime");
+    s->count = clock_in(&value->it_value);
+    sched_wake(s, 1);
+    return 0;
 }
 
 /* ---- waiting for them ---- */

@@ -28,7 +28,7 @@ struct place {
     char path[PATH_BYTES];
 };
 
-enum kind { FREE, FRESH, DATAGRAM, LISTENING, CONNECTING, OPEN, EVENT, SIGNAL, EPOLL };
+enum kind { FREE, FRESH, DATAGRAM, LISTENING, CONNECTING, OPEN, EVENT, SIGNAL, EPOLL, TIMER };
 
 /* What a descriptor means. Connections have one for each end; 0 is nobody. */
 struct sock {
@@ -46,7 +46,7 @@ struct sock {
     uint64_t user_timeout;
     bool shut, unix_name, polled;
     uint32_t next;  /* in the queue of a listener */
-    uint64_t count; /* EVENT: its value; SIGNAL: pending ones */
+    uint64_t count; /* EVENT: its value; SIGNAL: pending ones; TIMER: when it expires */
 };
 
 struct net {

@@ -12,4 +12,5 @@ SIM_OS_NET = %D%/net.c %D%/net.h %D%/net_calls.c %D%/net_private.h
 SIM_OS_WRAP_NET = \
 	-Wl,--wrap=socket,--wrap=socketpair,--wrap=bind,--wrap=listen,--wrap=accept4,--wrap=connect,--wrap=getsockopt,--wrap=setsockopt,--wrap=getsockname,--wrap=getpeername,--wrap=shutdown \
 	-Wl,--wrap=recv,--wrap=send,--wrap=sendto,--wrap=sendmsg,--wrap=sendfile,--wrap=close,--wrap=fcntl,--wrap=read,--wrap=write \
-	-Wl,--wrap=eventfd,--wrap=eventfd_read,--wrap=eventfd_write,--wrap=signalfd,--wrap=poll,--wrap=epoll_create1,--wrap=epoll_ctl,--wrap=epoll_wait
+	-Wl,--wrap=eventfd,--wrap=eventfd_read,--wrap=eventfd_write,--wrap=signalfd,--wrap=timerfd_create,--wrap=timerfd_settime \
+	-Wl,--wrap=poll,--wrap=epoll_create1,--wrap=epoll_ctl,--wrap=epoll_wait

@@ -1,6 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -46,3 +47,32 @@ Test(mem, an_arena_that_has_grown_asks_for_huge_pages_and_a_small_one_does_not)
         mem_free(pieces[i]);
 #endif
 }
+
+#ifdef HAVE_JEMALLOC
+static long page_faults(void)
+{
+    struct rusage usage;
+
+    cr_assert_eq(getrusage(RUSAGE_THREAD, &usage), 0);
+    return usage.ru_minflt;
+}
+
+/* Freed pages are returned within a second, so any single round may need new ones. */
+Test(mem, a_large_block_reuses_the_pages_of_a_freed_one)
+{
+    enum { BYTES = 16 << 20 };
+    long faults = 1;
+
+    mem_thread_own_arena();
+    for (int round = 0; round < 200 && faults != 0; round++) {
+        volatile char *block = mem_alloc(BYTES);
+        long before = page_faults();
+
+        for (size_t at = 0; at < BYTES; at += 4096)
+            block[at] = 1;
+        faults = page_faults() - before;
+        mem_free((void *)block);
+    }
+    cr_assert_eq(faults, 0);
+}
+#endif

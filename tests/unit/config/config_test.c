@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "config/change.h"
 #include "config/config.h"
 
 static struct config *load(const char *text)
@@ -254,7 +255,7 @@ Test(config, a_fraction_that_is_dropped_is_noted_at_start_and_reload)
     buf_put_u8(&notes, 0);
     cr_assert_str_eq((char *)notes.data, said);
     buf_clear(&notes);
-    config_reload(running, cfg, &notes);
+    config_reload(running, cfg, NULL, &notes);
     buf_put_u8(&notes, 0);
     cr_assert_not_null(strstr((char *)notes.data, said));
     buf_fini(&notes);
@@ -269,7 +270,7 @@ Test(config, an_empty_name_in_the_file_is_no_change_of_the_hosts)
 
     mem_free(cfg->node_name);
     cfg->node_name = mem_strdup("host");
-    config_reload(cfg, next, &report);
+    config_reload(cfg, next, NULL, &report);
     cr_assert_eq(report.len, 0);
     config_free(next);
     config_free(cfg);
@@ -317,7 +318,7 @@ Test(config, reloadable_options_change_while_running_and_others_do_not)
     cr_assert(slice_eq(buf_slice(&b), SLICE_LIT("runtime")));
     buf_clear(&b);
     next = load("kafka:\n  num_partitions: 7\nnode:\n  threads: 9\n");
-    config_reload(cfg, next, &b);
+    config_reload(cfg, next, NULL, &b);
     buf_put_u8(&b, 0);
     cr_assert_not_null(strstr((char *)b.data, "kafka.num_partitions: 12 -> 7\n"));
     cr_assert_not_null(strstr((char *)b.data, "node.threads: 0 -> 9 (at the next start)\n"));
@@ -333,16 +334,51 @@ struct shared {
     int err;
 };
 
-static int share(void *arg, const char *name, const char *value, struct config_waiter *waiter, struct buf *why)
+static void note_option(void *arg, const char *name, const char *value, bool is_shared)
 {
     struct shared *s = arg;
 
-    (void)waiter;
+    if (!is_shared)
+        return;
     snprintf(s->name, sizeof(s->name), "%s", name);
     snprintf(s->value, sizeof(s->value), "%s", value);
+}
+
+static int commit(void *arg, const struct config_change *c, struct buf *why)
+{
+    struct shared *s = arg;
+
+    config_change_each(c, note_option, s);
     if (s->err < 0)
         buf_put_str(why, "nobody is there");
     return s->err;
+}
+
+static const struct config_cluster cluster = {.commit = commit};
+
+static void count_change(void *count)
+{
+    ++*(unsigned *)count;
+}
+
+Test(config, a_reload_whose_commit_fails_changes_nothing_and_can_be_repeated)
+{
+    struct config *cfg = load(""), *next = load("kv:\n  maxmemory: 1MiB\n  memory_budget: 2MiB\n  maxmemory_policy: allkeys-lru\n");
+    struct shared said = {.err = ERR_TIMEOUT};
+    struct buf b = {0};
+    unsigned changes = 0;
+
+    cr_assert_eq(config_take(cfg, "kv.maxmemory_policy", "noeviction"), 0);
+    config_on_share(cfg, &cluster, &said);
+    config_on_change(cfg, count_change, &changes);
+    cr_assert_eq(config_reload(cfg, next, NULL, &b), ERR_TIMEOUT);
+    cr_assert(changes == 0 && CONFIG_GET(cfg, kv_maxmemory) == 0);
+    said = (struct shared){0};
+    cr_assert_eq(config_reload(cfg, next, NULL, &b), 0);
+    cr_assert(changes == 1 && CONFIG_GET(cfg, kv_maxmemory) == 1 << 20 && strcmp(said.value, "allkeys-lru") == 0);
+    buf_fini(&b);
+    config_free(next);
+    config_free(cfg);
 }
 
 static void expect_differs(const struct config *cfg, const char *name, const char *expected)
@@ -372,7 +408,7 @@ Test(config, what_a_cluster_shares_wins_over_the_file_and_is_changed_for_all)
     expect_differs(cfg, "cluster.lease", NULL);
     cr_assert_eq(config_set(cfg, "cluster.lease", "700ms", &b), ERR_READ_ONLY, "nobody to share it with");
 
-    config_on_share(cfg, share, &said);
+    config_on_share(cfg, &cluster, &said);
     cr_assert_eq(config_set(cfg, "cluster.lease", "700ms", &b), 0);
     cr_assert(strcmp(said.name, "cluster.lease") == 0 && strcmp(said.value, "700ms") == 0, "%s %s", said.name, said.value);
     cr_assert_eq(CONFIG_GET(cfg, cluster_lease_ms), 650, "the cluster says when");
@@ -382,18 +418,18 @@ Test(config, what_a_cluster_shares_wins_over_the_file_and_is_changed_for_all)
     buf_clear(&b);
     said.name[0] = '\0';
     next = load("kv:\n  ack: quorum\n");
-    config_reload(cfg, next, &b);
+    config_reload(cfg, next, NULL, &b);
     config_free(next);
     cr_assert(said.name[0] == '\0' && b.len == 0, "%.*s", (int)b.len, (char *)b.data);
     next = load("kv:\n  ack: none\n");
-    config_reload(cfg, next, &b);
+    config_reload(cfg, next, NULL, &b);
     config_free(next);
     cr_assert(strcmp(said.name, "kv.ack") == 0 && strcmp(said.value, "none") == 0, "%s %s", said.name, said.value);
     cr_assert(slice_eq(buf_slice(&b), SLICE_LIT("kv.ack: leader -> none (on all nodes)\n")), "%.*s", (int)b.len, (char *)b.data);
     buf_clear(&b);
     said.name[0] = '\0';
     next = load("kv:\n  ack: leader\n");
-    config_reload(cfg, next, &b);
+    config_reload(cfg, next, NULL, &b);
     config_free(next);
     cr_assert(said.name[0] == '\0' && b.len == 0, "the cluster has it: %.*s", (int)b.len, (char *)b.data);
     expect_differs(cfg, "kv.ack", NULL);
@@ -409,11 +445,11 @@ Test(config, a_reload_tells_nothing_of_what_the_node_found_out_itself)
 
     mem_free(cfg->node_name);
     cfg->node_name = mem_strdup("host");
-    config_reload(cfg, next, &b);
+    config_reload(cfg, next, NULL, &b);
     cr_assert_eq(b.len, 0, "%.*s", (int)b.len, (char *)b.data);
     config_free(next);
     next = load("node:\n  name: other\n");
-    config_reload(cfg, next, &b);
+    config_reload(cfg, next, NULL, &b);
     cr_assert(slice_eq(buf_slice(&b), SLICE_LIT("node.name: host -> other (at the next start)\n")), "%.*s", (int)b.len, (char *)b.data);
     buf_fini(&b);
     config_free(next);

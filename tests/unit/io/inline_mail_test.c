@@ -219,3 +219,66 @@ Test(inline_mail, it_precedes_the_posters_output_on_request)
 {
     cr_assert_eq(replies_unsent_at_delivery(reply_after_mail), 1);
 }
+
+static bool is_delivered_by_guest_within(int attempts, bool may_deliver)
+{
+    for (int i = 1; i <= attempts && delivered_inline == 0; i++) {
+        usleep(500);
+        inline_mail_collect();
+        post(NULL, NULL);
+        inline_mail_dispatch(may_deliver);
+        wait_for(&delivered, i);
+    }
+    return delivered_inline != 0;
+}
+
+Test(inline_mail, another_thread_only_wakes_the_receiver_unless_it_may_deliver)
+{
+    start(3);
+    cr_assert_not(is_delivered_by_guest_within(SAMPLES, false));
+}
+
+static void note_grace(void *arg)
+{
+    (void)arg;
+    fired++;
+}
+
+static void outlast_a_grace_period(struct worker *w)
+{
+    (void)w;
+    workers_after_grace(ws, note_grace, NULL);
+    usleep(30000);
+    cr_assert_eq(fired, 0);
+}
+
+Test(inline_mail, a_delivery_by_another_thread_delays_a_grace_period)
+{
+    start(3);
+    when_inline = outlast_a_grace_period;
+    cr_assert(is_delivered_by_guest_within(ATTEMPTS, true));
+    wait_for(&fired, 1);
+}
+
+static void count_delivery(struct worker *w, struct mail *m)
+{
+    (void)m;
+    cr_assert(worker_index(w) == 0 && !pthread_equal(pthread_self(), poster));
+    ordinary_delivered++;
+}
+
+static void post_to_worker_0(struct worker *w)
+{
+    static struct mail mail = {.deliver = count_delivery};
+
+    (void)w;
+    worker_post(workers_get(ws, 0), &mail);
+}
+
+Test(inline_mail, mail_that_such_a_delivery_posts_arrives)
+{
+    start(3);
+    when_inline = post_to_worker_0;
+    cr_assert(is_delivered_by_guest_within(ATTEMPTS, true));
+    wait_for(&ordinary_delivered, 1);
+}

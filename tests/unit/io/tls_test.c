@@ -1,4 +1,6 @@
 /* Cases that a client cannot easily cause; tests/integration/ops/tls_test.py has the rest. */
+#include <linux/tcp.h>
+#include <netinet/in.h>
 #include <openssl/ssl.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -126,6 +128,43 @@ Test(tls, a_file_that_is_shorter_than_promised_ends_the_connection)
     cr_assert_eq(server.last_reason, ERR_IO);
     SSL_free(ssl);
     close(file);
+    end();
+}
+
+enum { LONG_RECORDS = 8, LONG_BYTES = LONG_RECORDS * 16384 };
+
+static void write_long(struct conn *c, void *arg)
+{
+    if (c != NULL)
+        conn_write(c, arg, LONG_BYTES);
+}
+
+static unsigned segments_received(SSL *ssl)
+{
+    struct tcp_info info;
+    socklen_t len = sizeof(info);
+
+    cr_assert_eq(getsockopt(SSL_get_fd(ssl), IPPROTO_TCP, TCP_INFO, &info, &len), 0);
+    return info.tcpi_data_segs_in;
+}
+
+Test(tls, the_records_of_one_write_share_tcp_segments)
+{
+    enum { WRITES = 20 };
+    static char text[LONG_BYTES + 1];
+    unsigned before;
+    SSL *ssl;
+
+    begin();
+    memset(text, 'x', LONG_BYTES);
+    ssl = client();
+    before = segments_received(ssl);
+    for (int i = 0; i < WRITES; i++) {
+        on_conn(write_long, text);
+        expect(ssl, text);
+    }
+    cr_assert_lt(segments_received(ssl) - before, WRITES * LONG_RECORDS * 2 / 3);
+    SSL_free(ssl);
     end();
 }
 

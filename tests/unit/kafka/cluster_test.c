@@ -73,8 +73,8 @@ Test(kafka_cluster, a_node_that_is_cut_off_sends_away_who_produces_or_asks_who_l
     index = index_led("t", 1);
     cr_assert_eq(produce(1, "t", index), 0);
     partitions_set_lease(n.partitions, 1);
-    metadata(NULL); /* who looks around is shown what there is */
-    nothing_is_led_here();
+    send_metadata(NULL); /* the list may lack topics */
+    closed_then_again();
     cr_assert_eq(fetch(11, "t", index_led("t", 2), 0, -1, -1, "").code, 0, "who reads from a follower stays");
     send_metadata("t");
     closed_then_again();
@@ -91,6 +91,10 @@ Test(kafka_cluster, a_node_that_is_cut_off_sends_away_who_produces_or_asks_who_l
     partitions_set_lease(n.partitions, 0);
     metadata("t");
     nothing_is_led_here();
+    metadata("unknown");
+    (void)kin_array(&c.in, "Topics");
+    cr_assert(kin_item(&c.in));
+    cr_assert_eq(kin_i16(&c.in, "ErrorCode", -1), KAFKA_ERR_LEADER_NOT_AVAILABLE);
     cluster_end();
 }
 

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "config/change.h"
 #include "log/batch.h"
 #include "node.h"
 #include "protocols/kafka/config_table.h"

@@ -303,6 +303,41 @@ Test(snapshot, a_damaged_newest_one_falls_back_to_an_older)
     remove_dir(dir);
 }
 
+static uint64_t write_calls(void)
+{
+    struct buf io = {0};
+    uint64_t calls;
+
+    cr_assert_eq(file_read("/proc/thread-self/io", 4096, &io), 0);
+    buf_put_u8(&io, 0);
+    calls = strtoull(strstr((char *)io.data, "syscw:") + strlen("syscw:"), NULL, 10);
+    buf_fini(&io);
+    return calls;
+}
+
+Test(snapshot, it_is_written_in_large_steps)
+{
+    enum { VALUE = 3 << 20, STEP = 256 << 10 };
+    struct fixture f;
+    struct busy b = {.f = &f};
+    struct kv_snapshot_lock lock = {busy_lock, busy_unlock, busy_wanted, busy_end, &b, NULL};
+    struct kv_snapshot_result result;
+    char *dir = temp_dir(), *value = mem_zalloc(VALUE);
+    uint64_t before;
+
+    fixture_init(&f, NULL);
+    rand_seed(&b.r, 1);
+    kv_string_set(&f.c, slice_str("large"), slice_of(value, VALUE), KV_EXPIRE_NONE);
+    fixture_commit(&f);
+    before = write_calls();
+    cr_assert_eq(kv_snapshot_write(f.kv, &lock, dir, cluster, 7, &result), 0);
+    cr_assert_gt(result.bytes, VALUE);
+    cr_assert_leq(write_calls() - before, result.bytes / STEP + 2, "the steps, the rest and the header");
+    mem_free(value);
+    fixture_fini(&f);
+    remove_dir(dir);
+}
+
 static bool no_room(void *arg)
 {
     (void)arg;

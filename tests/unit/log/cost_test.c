@@ -7,6 +7,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -262,7 +263,7 @@ static void append_for_a_periodic_round(struct rig *r, struct log *l[5])
 }
 
 /* tier: slow */
-Test(cost, main_logs_with_a_low_write_rate_stay_cold_until_it_rises, .timeout = 120)
+Test(cost, main_logs_with_a_low_write_rate_stay_mapped, .timeout = 120)
 {
     struct rig r;
     struct log *l[5];
@@ -277,19 +278,111 @@ Test(cost, main_logs_with_a_low_write_rate_stay_cold_until_it_rises, .timeout = 
         snprintf(dir, sizeof(dir), "p-%04d/main", i);
         l[i] = rig_log(&r, LOG_MAIN, dir, 1);
     }
-    for (int rounds = 0, cold = 0; cold < 3; rounds++) {
-        cr_assert_lt(rounds, 40, "they stay hot");
+    while (hot_logs(&r) < 5)
         append_for_a_periodic_round(&r, l);
-        cold = hot_logs(&r) == 0 ? cold + 1 : 0;
-    }
-    for (int bursts = 0; hot_logs(&r) == 0; bursts++) {
-        cr_assert_lt(bursts, 100, "it stays cold");
-        rig_append(&r, l[0], 1000, 10);
+    for (int rounds = 0; rounds < HOT_LEAN_ROUNDS; rounds++) {
+        append_for_a_periodic_round(&r, l);
+        cr_assert_eq(hot_logs(&r), 5);
     }
     for (int i = 0; i < 5; i++) {
         cr_assert_eq(rig_check(l[i], 0, log_end(l[i])), log_end(l[i]));
         log_close(l[i]);
     }
+    rig_fini(&r);
+}
+
+/* Appends half a window after a pause that makes the log slow, and waits for the prefault thread. */
+static void append_slowly(struct rig *r, struct log *l)
+{
+    usleep(410000);
+    rig_append(r, l, PREFAULT_WINDOW / 2 / 1000, 900);
+    while (l->hot != NULL && ALOAD(&l->hot->queued))
+        usleep(1000);
+}
+
+/* Whether the last page of the window is in the page cache. */
+static bool window_is_cached(const struct log *l)
+{
+    unsigned char cached;
+
+    cr_assert_eq(mincore(l->hot->file->map + page_floor(l->store, ALOAD(&l->hot->zeroed) - 1), 1, &cached), 0);
+    return cached & 1;
+}
+
+/* An fsync writes every page that was prefaulted. */
+/* tier: slow */
+Test(cost, a_window_is_prefaulted_unless_its_log_is_slow_and_fsynced, .timeout = 120)
+{
+    struct rig r;
+    struct log *l[5];
+    char dir[64];
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.without_journal = true;
+    r.opt.hot_idle_s = 600;
+    r.opt.segment_bytes = 64 << 20;
+    rig_open(&r);
+    for (int i = 0; i < 5; i++) {
+        snprintf(dir, sizeof(dir), "p-%04d/main", i);
+        l[i] = rig_log(&r, LOG_MAIN, dir, 1);
+    }
+    while (l[0]->hot == NULL)
+        rig_append(&r, l[0], 1, 100);
+    while (ALOAD(&l[0]->hot->queued))
+        usleep(1000);
+    for (int rounds = 0; rounds < 6; rounds++) {
+        ASTOREX(&l[0]->hot->fsynced_until_us, UINT64_MAX); /* however long this takes */
+        append_slowly(&r, l[0]);
+        ASTOREX(&l[0]->hot->fsynced_until_us, 0);
+        for (int i = 1; i < 5 && rounds % 2 == 0; i++) /* enough for a round that syncs whole files */
+            rig_append(&r, l[i], 1, 100);
+        cr_assert_eq(log_store_sync(r.s), 0);
+        cr_assert_neq(ALOADX(&l[0]->hot->fsynced_until_us), 0);
+        cr_assert_not(window_is_cached(l[0]), "round %d", rounds);
+    }
+    cr_assert_gt(ALOAD(&l[0]->hot->zeroed), 2 * PREFAULT_WINDOW);
+    ASTOREX(&l[0]->hot->fsynced_until_us, UINT64_MAX);
+    while (!window_is_cached(l[0]) || ALOAD(&l[0]->hot->zeroed) < l[0]->pos + PREFAULT_STEP / 2) {
+        cr_assert_lt(l[0]->pos, 60 << 20, "it is never prefaulted");
+        rig_append(&r, l[0], 10, 1000);
+    }
+    while (l[1]->hot == NULL)
+        rig_append(&r, l[1], 1, 100);
+    ASTOREX(&l[1]->hot->fsynced_until_us, 0);
+    for (int i = 0; i < 4; i++)
+        append_slowly(&r, l[1]);
+    cr_assert(window_is_cached(l[1]), "slow, but not fsynced");
+    for (int i = 0; i < 5; i++) {
+        cr_assert_eq(rig_check(l[i], 0, log_end(l[i])), log_end(l[i]));
+        log_close(l[i]);
+    }
+    rig_fini(&r);
+}
+
+Test(cost, a_new_window_is_prefaulted_while_rounds_use_the_journal)
+{
+    struct rig r;
+    struct log *l[2];
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.sync_interval_ms = 600000; /* an idle interval would empty the journal */
+    rig_open(&r);
+    l[0] = rig_log(&r, LOG_MAIN, "p-0000/main", 1);
+    l[1] = rig_log(&r, LOG_MAIN, "p-0001/main", 1);
+    while (l[0]->hot == NULL)
+        rig_append(&r, l[0], 1, 100);
+    cr_assert_neq(ALOADX(&l[0]->hot->fsynced_until_us), 0);
+    for (int round = 0; round < 2; round++) { /* the first one fsyncs the new file */
+        rig_append(&r, l[0], 1, 100);
+        cr_assert_eq(log_store_sync(r.s), 0);
+    }
+    while (l[1]->hot == NULL)
+        rig_append(&r, l[1], 1, 100);
+    cr_assert_eq(ALOADX(&l[1]->hot->fsynced_until_us), 0);
+    log_close(l[0]);
+    log_close(l[1]);
     rig_fini(&r);
 }
 
@@ -325,6 +418,11 @@ Test(cost, logs_with_few_appends_between_rounds_by_syncfs_are_cold, .timeout = 1
 /* ---- a full disk --------------------------------------------------------------------------------------------------------- */
 
 /* In a child with a mount namespace of its own: a file system of 16 MiB. */
+static bool mount_small_disk(const char *dir)
+{
+    return unshare(CLONE_NEWNS) == 0 && mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) == 0 && mount("none", dir, "tmpfs", 0, "size=16m") == 0;
+}
+
 static int fill_disk(const char *dir)
 {
     struct rig r = {0};
@@ -333,8 +431,6 @@ static int fill_disk(const char *dir)
     int err = 0, n = 0;
     uint8_t value[1000] = {0};
 
-    if (unshare(CLONE_NEWNS) < 0 || mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 || mount("none", dir, "tmpfs", 0, "size=16m") < 0)
-        return 77;
     strcpy(r.dir, dir);
     r.opt = (struct log_store_options){.data_dir = r.dir, .segment_bytes = 64 << 20, .sync_interval_ms = 3600000};
     if (log_store_open(&r.opt, NULL, &r.s) != 0)
@@ -403,7 +499,36 @@ static int fill_disk(const char *dir)
     return 0;
 }
 
-Test(cost, a_full_disk_is_a_clean_error)
+/* Another file takes all space while a slow log has a window whose pages it has not touched. */
+static int fill_disk_beside_a_window(const char *dir)
+{
+    struct rig r = {.opt = {.data_dir = dir, .segment_bytes = 64 << 20, .sync_interval_ms = 3600000}};
+    uint8_t value[1000] = {0};
+    char path[128];
+    struct log *l;
+    int64_t base;
+    int fd, err = 0;
+
+    if (log_store_open(&r.opt, NULL, &r.s) != 0)
+        return 1;
+    log_open(r.s, &(struct log_options){.kind = LOG_MAIN, .dir = "p-0001/main", .log_id = 1}, &l);
+    snprintf(path, sizeof(path), "%s/other", dir);
+    fd = open(path, O_WRONLY | O_CREAT, 0600);
+    while (err == 0) {
+        while (l->hot != NULL && ALOAD(&l->hot->queued))
+            usleep(1000);
+        while (l->hot != NULL && write(fd, value, sizeof(value)) > 0)
+            ;
+        batch_begin(&r.b, 1);
+        batch_add(&r.b, 1, slice_str("k"), slice_of(value, sizeof(value)));
+        err = log_append(l, &r.b, &base);
+    }
+    if (err != ERR_NOSPACE || log_failed(l) != 0)
+        return 2;
+    return log_end(l) > HOT_APPENDS + PREFAULT_WINDOW / 1200 && log_end(l) < 1000 ? 0 : 3;
+}
+
+static void run_on_small_disk(int (*steps)(const char *dir))
 {
     char dir[64] = "/tmp/gomsg-full-XXXXXX";
     int status;
@@ -413,12 +538,22 @@ Test(cost, a_full_disk_is_a_clean_error)
     fflush(NULL);
     pid = fork();
     if (pid == 0)
-        _exit(fill_disk(dir));
+        _exit(mount_small_disk(dir) ? steps(dir) : 77);
     waitpid(pid, &status, 0);
     cr_assert_eq(file_remove_tree(dir), 0);
     if (WIFEXITED(status) && WEXITSTATUS(status) == 77)
         cr_skip("no right to mount a tmpfs");
     cr_assert(WIFEXITED(status) && WEXITSTATUS(status) == 0, "step %d", WEXITSTATUS(status));
+}
+
+Test(cost, a_full_disk_is_a_clean_error)
+{
+    run_on_small_disk(fill_disk);
+}
+
+Test(cost, a_full_disk_leaves_the_window_of_a_slow_log_writable)
+{
+    run_on_small_disk(fill_disk_beside_a_window);
 }
 
 Test(cost, an_append_without_space_leaves_nothing)

@@ -79,3 +79,10 @@ void worker_post_inline(struct worker *to, struct mail *m)
 {
     worker_post(to, m);
 }
+
+void inline_mail_collect(void) {}
+
+void inline_mail_dispatch(bool may_deliver)
+{
+    (void)may_deliver;
+}

@@ -87,6 +87,21 @@ uint32_t topology_controller(const struct topology_store *t)
     return around.controller;
 }
 
+void topology_note_stopping(struct topology_store *t, uint32_t node_id, uint64_t node_epoch)
+{
+    (void)t, (void)node_id, (void)node_epoch;
+}
+
+void partitions_end_serving(struct partitions *ps)
+{
+    (void)ps;
+}
+
+void topology_set_lease_wait(struct topology_store *t, uint32_t ms)
+{
+    (void)t, (void)ms;
+}
+
 void topology_node_gone(struct topology_store *t, uint32_t node_id)
 {
     (void)t, (void)node_id;

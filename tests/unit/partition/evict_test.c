@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "partition/memory_accounting.h"
 #include "partition/private.h"
 #include "rig.h"
 
@@ -67,6 +68,27 @@ Test(evict, the_ripest_keys_go_whichever_partition_has_them)
     cr_assert(partitions_evict(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
     while (partitions_evict(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX))
         usleep(1000);
+    rig_close(&r);
+    rig_fini(&r);
+}
+
+Test(evict, options_that_a_transaction_replaces_evict_nothing)
+{
+    struct rig r;
+
+    rig_init(&r, 1);
+    rig_open(&r);
+    fill(partitions_get(r.ps, 0), LATE, KEYS);
+    partitions_set_paused(r.ps, PAUSED_LONG_TRANSACTION, true);
+    cr_assert(partitions_evict(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
+    partitions_set_paused(r.ps, PAUSED_LONG_TRANSACTION, false);
+    (void)partitions_evict_round(r.ps, true);
+    cr_assert_eq(keys_in(&r, 0), KEYS);
+
+    partitions_limit_memory(r.ps, 1);
+    partitions_set_eviction_policy(r.ps, KV_ALLKEYS_LRU);
+    fill(partitions_get(r.ps, 0), SOON, KEYS);
+    cr_assert_not(partitions_exceed_memory(r.ps), "the limit of the former policy");
     rig_close(&r);
     rig_fini(&r);
 }

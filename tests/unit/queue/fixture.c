@@ -23,6 +23,17 @@ static void ended(void *arg, uint64_t queue_id, enum queue_end reason)
     f->ended_count++;
 }
 
+static bool end_hold_epoch(void *arg, uint64_t queue_id, uint32_t hold_epoch)
+{
+    struct fixture *f = arg;
+
+    (void)queue_id;
+    if (f->hold_epoch > hold_epoch)
+        return true;
+    f->hold_epoch = hold_epoch + 1;
+    return false;
+}
+
 static void background(void *arg, struct queue_job *job)
 {
     struct fixture *f = arg;
@@ -80,6 +91,7 @@ void fixture_open(struct fixture *f)
         .commit_at_end = f->commit_at_end,
         .arg = f,
         .ended = ended,
+        .end_hold_epoch = end_hold_epoch,
         .background = f->background ? background : NULL,
         .opened = opened,
         .ask_claims = ask_claims,

@@ -18,6 +18,7 @@ struct fixture {
     uint64_t ended_id; /* the last queue that reached its end */
     enum queue_end ended;
     unsigned ended_count;
+    uint32_t hold_epoch;    /* the current one; it ends when a queue asks */
     bool background;        /* jobs wait in `jobs` until the test runs them; default: at once */
     struct queue_job *jobs; /* one; a second CHECKs */
     unsigned opened;        /* how often an opening ended, or claims were told */

@@ -7,3 +7,4 @@ unit_queue_CPPFLAGS = $(AM_CPPFLAGS) -I$(srcdir)/%D%
 unit_queue_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
 unit_queue_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=preadv2
 unit_queue_LDADD = libqueue.a liblog.a libio.a libbase.a $(CRITERION_LIBS) $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
+unit_queue_SOURCES += %D%/deletion_test.c

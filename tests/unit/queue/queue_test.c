@@ -541,10 +541,8 @@ Test(queue, an_unused_queue_expires_and_one_without_its_last_consumer_is_deleted
     cr_assert_eq(f.ended_count, 3);
     cr_assert_eq(f.ended_id, 2);
     cr_assert_eq(f.ended, QUEUE_END_AUTO_DELETE);
-    queue_consumer_add(q, &a.c, f.now_ms);
+    cr_assert(queue_has_ended(q), "it accepts no other consumer");
     queue_table_tick(f.table, f.now_ms += QUEUE_END_AGAIN_S * 1000);
-    cr_assert_eq(f.ended_count, 3, "it is used again");
-    queue_consumer_remove(&a.c, f.now_ms);
     cr_assert_eq(f.ended_count, 4);
     queue_table_tick(f.table, f.now_ms += QUEUE_END_AGAIN_S * 1000);
     cr_assert_eq(f.ended_count, 5);

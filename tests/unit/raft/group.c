@@ -20,7 +20,7 @@ static void config_of(unsigned voters, struct buf *out)
 
 static void start(struct group *g, struct server *s, const struct raft_recovered *rec)
 {
-    struct raft_options o = {.self = s->self, .seed = s->id, .now_us = g->now, .election_timeout_us = ELECTION, .heartbeat_us = HEARTBEAT, .chunk_bytes = 8};
+    struct raft_options o = {.self = s->self, .seed = s->id, .now_us = g->now, .floor = g->floor, .election_timeout_us = ELECTION, .heartbeat_us = HEARTBEAT, .chunk_bytes = 8};
 
     s->r = raft_new(&o, rec);
     s->applied = rec->snapshot.index;

@@ -42,6 +42,7 @@ struct group {
     struct server s[MAX + 1]; /* by id */
     unsigned n;
     uint64_t now;
+    uint64_t floor; /* raft_options.floor of the servers that start from now on */
     struct letter letters[4096];
     size_t letter_n;
     bool cut[MAX + 1][MAX + 1];

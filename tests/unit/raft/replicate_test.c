@@ -225,6 +225,24 @@ Test(raft_replicate, a_missing_or_different_predecessor_is_refused_with_a_hint, 
     raft_decoder_fini(&d);
 }
 
+Test(raft_replicate, after_a_restart_no_leader_replaces_entries_up_to_the_floor, .fini = fini)
+{
+    struct raft_entry e;
+
+    g.floor = 3;
+    for (uint32_t id = 1; id <= 2; id++) {
+        group_server(&g, id, 3, 2, (uint64_t[]){1, 2, 2, 2}, 4);
+
+        struct raft_message m = message(&g, RAFT_MSG_APPEND, 3, id, 9);
+
+        m.index = id + 1;
+        m.index_term = 2;
+        m.entries = entry(9, &e);
+        m.entry_count = 1;
+        cr_assert_eq(give(&g, &m), m.index < g.floor ? ERR_CORRUPT : 0);
+    }
+}
+
 CORE(what_contradicts_a_committed_entry_stops_the_node)
 {
     struct raft_message m;

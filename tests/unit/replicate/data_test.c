@@ -383,6 +383,7 @@ Test(data, a_truncated_follower_reloads_its_last_stable_offset)
     struct log *logs[4];
     struct stream *followed;
 
+    sim_without_majority_commit();
     sim_init(&s, 4, 1);
     s.lag_max_ms = 60000;
     sim_begin(&s, 4);

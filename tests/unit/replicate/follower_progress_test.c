@@ -465,6 +465,7 @@ Test(session, who_lacks_what_the_leader_inherited_does_not_join)
     int64_t inherited;
     int32_t last;
 
+    sim_without_majority_commit();
     sim_init(&s, 3, 1);
     s.lag_max_ms = 60000;
     sim_begin(&s, 3);

@@ -206,12 +206,14 @@ static void later_tail_meets_an_inherited_record(bool reaches_controller)
 
 Test(power, a_tail_of_a_later_epoch_does_not_replace_what_was_inherited_and_committed)
 {
+    sim_without_majority_commit();
     later_tail_meets_an_inherited_record(false);
     later_tail_meets_an_inherited_record(true);
 }
 
-Test(power, by_default_a_new_leader_commits_without_the_controller)
+Test(power, without_a_lag_allowance_a_new_leader_commits_without_the_controller)
 {
+    sim_without_majority_commit();
     begin(3, LOG_FSYNC_INTERVAL);
     let_reach_controller(2, false);
     fail_with_a_tail(1, 1);

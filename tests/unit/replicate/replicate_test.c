@@ -400,6 +400,7 @@ Test(replicate, what_was_written_beside_a_longer_epoch_goes)
 {
     int64_t end;
 
+    sim_without_majority_commit();
     sim_init(&s, 3, 1);
     s.lag_max_ms = 60000;
     sim_begin(&s, 3);
@@ -635,13 +636,16 @@ Test(replicate, a_handover_does_not_wait_for_other_background_jobs)
 /* What is ready in queue 7, which is in memory, where its partition is led; -1: nowhere at the moment. */
 static int64_t in_memory(unsigned add)
 {
-    struct partition *p = sim_partition(&s, leader_of("k"), 0);
+    uint32_t leader = leader_of("k");
+    struct partition *p = leader == 0 ? NULL : sim_partition(&s, leader, 0);
     struct queue_message m = {.properties = SLICE_LIT("\0\0"), .expiration_ms = -1};
     struct partition_guard g;
     struct queue_spec spec;
     struct queue *q;
     int64_t ready = -1;
 
+    if (p == NULL) /* during an election */
+        return -1;
     queue_spec_init(&spec, 7);
     partition_enter_background(p, 0, &g);
     if (partition_role(p) == PARTITION_LEADER && queue_open(partition_queues(p), &spec, 1000, &q) == 0) {
@@ -689,7 +693,8 @@ Test(replicate, queues_in_memory_follow_the_leadership_and_stay_when_its_epoch_c
     cr_assert(SIM_WAIT(partition_epoch(sim_partition(&s, to, 0)) == 3));
     cr_assert(SIM_WAIT(in_memory(0) >= 0));
     cr_assert_eq(in_memory(0), 120);
-    /* A crash loses them. */
+    /* A crash loses them. The last replica is elected only if the leader has lowered the lag allowance first. */
+    cr_assert(SIM_WAIT(sim_lag_allowance(&s, 0) == 0));
     sim_stop(&s, to);
     sim_fence(&s, to, false);
     cr_assert(SIM_WAIT(in_memory(0) == 0));
@@ -815,6 +820,7 @@ Test(replicate, queues_in_memory_do_not_come_back_when_a_handover_was_given_up)
 {
     int64_t end;
 
+    sim_without_majority_commit();
     sim_init(&s, 3, 1);
     s.lag_max_ms = 20000;
     sim_begin(&s, 3);

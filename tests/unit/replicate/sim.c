@@ -8,6 +8,7 @@
 
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "fakes.h"
@@ -17,6 +18,13 @@ void sim_nap(void)
     struct timespec ts = {0, 1000000};
 
     nanosleep(&ts, NULL);
+}
+
+static uint32_t default_level = EFFECT_LEVEL_MAX;
+
+void sim_without_majority_commit(void)
+{
+    default_level = MAJORITY_COMMIT_LEVEL - 1;
 }
 
 void sim_init(struct sim *s, uint32_t nodes, uint32_t partitions)
@@ -29,7 +37,7 @@ void sim_init(struct sim *s, uint32_t nodes, uint32_t partitions)
     CHECK(mkdtemp(s->dir) != NULL);
     s->nodes = nodes;
     s->partitions = partitions;
-    s->level = EFFECT_LEVEL_MAX;
+    s->level = default_level;
     s->lag_max_ms = 500;
     s->sync_ms = 20;
     s->segment_bytes = 1 << 20;
@@ -281,6 +289,11 @@ bool sim_is_insync(struct sim *s, uint32_t partition, uint32_t node)
     struct topo_partition p = record_of(s, partition);
 
     return topo_is_insync(&p, node);
+}
+
+unsigned sim_lag_allowance(struct sim *s, uint32_t partition)
+{
+    return record_of(s, partition).lag_allowance;
 }
 
 bool sim_has_last_known(struct sim *s, uint32_t partition)

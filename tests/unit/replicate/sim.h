@@ -53,6 +53,9 @@ struct sim {
     uint64_t seed;
 };
 
+/* Before sim_init, for a test in which one survivor is elected. Otherwise it races the leader's timer, which stores
+ * a lag allowance. */
+void sim_without_majority_commit(void);
 void sim_init(struct sim *s, uint32_t nodes, uint32_t partitions); /* change fields, then sim_begin */
 void sim_begin(struct sim *s, uint32_t factor);                    /* places, starts all nodes, waits until every partition has a leader that serves */
 void sim_end(struct sim *s);
@@ -67,6 +70,7 @@ void sim_isolate(struct sim *s, uint32_t id, bool cut);
 uint32_t sim_leader(struct sim *s, uint32_t partition);
 uint32_t sim_insync(struct sim *s, uint32_t partition); /* how many */
 bool sim_is_insync(struct sim *s, uint32_t partition, uint32_t node);
+unsigned sim_lag_allowance(struct sim *s, uint32_t partition);
 /* After an ISR shrink the leader still has to clear this set. It adds no replica while that request has no answer. */
 bool sim_has_last_known(struct sim *s, uint32_t partition);
 bool sim_has_proposed(struct sim *s, unsigned members); /* an in-sync set of so many, and no answer came */

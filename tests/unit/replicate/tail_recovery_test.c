@@ -179,6 +179,7 @@ Test(glean, what_a_failover_lost_stays_lost_though_nothing_was_written_since)
 /* Node 1 commits its tail of epoch 1 in a later leadership, in which it writes nothing. */
 Test(glean, a_committed_tail_is_not_cut_for_a_later_epoch)
 {
+    sim_without_majority_commit();
     begin();
     sim_stop(&s, 3);
     sim_fence(&s, 3, false);
@@ -215,6 +216,7 @@ Test(glean, a_deposed_replica_takes_nothing_of_its_successor)
 {
     struct mail pause = {.deliver = pause_worker};
 
+    sim_without_majority_commit();
     begin();
     for (uint32_t node = 1; node <= 3; node++)
         sim_stop(&s, node);

@@ -370,6 +370,7 @@ Test(waits, a_follower_fsyncs_what_earlier_leaders_may_have_synced_before_it_joi
 {
     int64_t end;
 
+    sim_without_majority_commit();
     begin();
     remove_node(3);
     end = commit_one();

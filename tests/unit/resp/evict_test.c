@@ -4,7 +4,9 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "config/change.h"
 #include "config/config.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "rig.h"
 
 static void expect(const struct rig *r, const char *line, const char *reply)
@@ -32,6 +34,7 @@ static void start(struct rig *r)
     cr_assert_eq(config_load(NULL, 0, NULL, &r->ro.config, &errors), 0);
     buf_fini(&errors);
     rig_start(r);
+    config_on_change(r->ro.config, maxmemory_apply_options, r->front);
 }
 
 static void stop(struct rig *r)

@@ -1,7 +1,9 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "base/err.h"
+#include "base/mem.h"
 #include "config/config.h"
 #include "s3/private.h"
 
@@ -110,4 +112,107 @@ Test(s3, a_truncated_listing_is_never_complete)
         cr_assert_eq(s3_parse_listing(page, "d/", describe, &out, &token), ERR_MALFORMED);
     buf_fini(&out);
     buf_fini(&token);
+}
+
+static void check_sts_endpoint(char *endpoint, const char *expected)
+{
+    struct config config = {.s3_region = "r",
+                            .s3_endpoint = endpoint,
+                            .s3_ca = "",
+                            .s3_encryption = "",
+                            .s3_credentials_file = ""};
+    struct buf why = {0};
+    struct s3 *s;
+
+    cr_assert_eq(s3_open(&config, "b", "", &why, &s), 0);
+    cr_expect_str_eq(s->sts_endpoint, expected);
+    s3_close(s);
+}
+
+/* No request is sent. */
+Test(s3, an_endpoint_for_s3_alone_does_not_redirect_sts)
+{
+    unsetenv("AWS_ENDPOINT_URL");
+    unsetenv("AWS_ENDPOINT_URL_STS");
+    setenv("AWS_ENDPOINT_URL_S3", "http://s3.test", 1);
+    check_sts_endpoint("", "https://sts.r.amazonaws.com");
+    check_sts_endpoint("https://s3-fips.r.amazonaws.com", "https://sts.r.amazonaws.com");
+    check_sts_endpoint("http://compatible.test", "http://compatible.test");
+    setenv("AWS_ENDPOINT_URL", "http://all.test", 1);
+    check_sts_endpoint("", "http://all.test");
+    check_sts_endpoint("http://compatible.test", "http://all.test");
+    setenv("AWS_ENDPOINT_URL_STS", "http://sts.test", 1);
+    check_sts_endpoint("", "http://sts.test");
+}
+
+/* No request is sent. */
+static void check_container_url(const char *relative, const char *full, const char *expected)
+{
+    struct buf why = {0};
+    char *url = s3_container_url(relative, full, &why);
+
+    cr_expect_str_eq(url != NULL ? url : "refused", expected);
+    cr_expect_eq(why.len != 0, url == NULL);
+    mem_free(url);
+    buf_fini(&why);
+}
+
+Test(s3, container_credentials_come_only_from_allowed_hosts)
+{
+    static const char *const allowed[] = {"http://127.0.0.9:81/c",      "http://localhost/",
+                                          "http://[::1]:81/c",          "http://169.254.170.2/c",
+                                          "http://169.254.170.23/v1/c", "http://[fd00:ec2::23]/v1/c",
+                                          "https://a.test/c?d"};
+    static const char *const refused[] = {"http://a.test/c",
+                                          "http://169.254.169.254/",
+                                          "http://127.0.0.1.a.test/",
+                                          "http://127.0.0.1@a.test/",
+                                          "http://10.0.0.1/",
+                                          "http://[fd00:ec2::24]/",
+                                          "http://a.test#@127.0.0.1",
+                                          "https://u:p@a.test/",
+                                          "file:///c",
+                                          "127.0.0.1/c",
+                                          "http://127.0.0.1/\nc",
+                                          "http://"};
+
+    for (size_t i = 0; i < ARRAY_LEN(allowed); i++)
+        check_container_url(NULL, allowed[i], allowed[i]);
+    for (size_t i = 0; i < ARRAY_LEN(refused); i++)
+        check_container_url(NULL, refused[i], "refused");
+    check_container_url("/v2/c", "https://a.test/", "http://169.254.170.2/v2/c");
+    check_container_url("3/c", NULL, "refused");
+    check_container_url("@a.test/c", NULL, "refused");
+}
+
+Test(s3, an_error_document_makes_a_successful_status_transient)
+{
+    struct buf why = {0};
+
+    cr_expect_eq(s3_status_error(200, SLICE_LIT(" \n<?xml version=\"1.0\"?> <Error><Code>In"), &why),
+                 ERR_TIMEOUT);
+    cr_expect_eq(s3_status_error(200, SLICE_LIT("<Error><Code>NoSuchKey</Code></Error>"), &why), ERR_TIMEOUT);
+    cr_expect_eq(s3_status_error(200, SLICE_LIT("<ErrorResponse><Error/></ErrorResponse>"), &why),
+                 ERR_TIMEOUT);
+    cr_expect_eq(s3_status_error(200, SLICE_LIT("<R><Error/></R>"), &why), 0);
+    cr_expect_eq(s3_status_error(204, SLICE_NONE, &why), 0);
+    buf_fini(&why);
+}
+
+Test(s3, the_throttle_delays_only_large_bodies_and_can_be_cancelled)
+{
+    enum { RATE = 1 << 20 };
+    uint64_t begun_us = clock_mono_us();
+    struct s3 one = {0}, other = {0};
+
+    s3_set_upload_rate(RATE);
+    cr_assert_eq(s3_throttle(&one, RATE / 8), 0);
+    cr_assert_eq(s3_throttle(&other, RATE / 8), 0);
+    cr_assert_geq(clock_mono_us() - begun_us, 249000);
+    s3_set_upload_rate(1);
+    cr_assert_eq(s3_throttle(&one, S3_UNTHROTTLED_BYTES), 0);
+    s3_cancel(&one);
+    cr_assert_eq(s3_throttle(&one, RATE), ERR_CANCELLED);
+    s3_set_upload_rate(0);
+    cr_assert_eq(s3_throttle(&other, RATE), 0);
 }

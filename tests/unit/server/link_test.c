@@ -4,6 +4,7 @@
 #include <criterion/criterion.h>
 
 #include "server/link/private.h"
+#include "server/tiering/tiering.h"
 #include "tests/unit/replicate/fakes.h"
 
 enum { NODES = 3, PARTITIONS = 2, SLEEPS = 3 };
@@ -132,6 +133,13 @@ bool links_sleep_ms(struct links *l, uint64_t ms)
     return true;
 }
 
+int tiering_await_history(struct server *unused, struct buf *why)
+{
+    (void)unused;
+    (void)why;
+    return 0;
+}
+
 uint64_t link_topology_index(struct server *unused)
 {
     (void)unused;
@@ -165,6 +173,13 @@ int link_edit(struct server *unused, enum link_role role, void (*edit)(struct cl
     (void)unused, (void)why;
     cr_assert_eq(stored.role, role);
     edit(&stored, arg);
+    return 0;
+}
+
+int link_override_promotion(struct server *unused, struct buf *why)
+{
+    (void)unused, (void)why;
+    cr_assert_fail("no test has a replaced source");
     return 0;
 }
 

@@ -58,7 +58,7 @@ static void expect_frozen_at_purge(struct reader request)
     if (read_request(request).op != OP_PURGE)
         return;
     for (uint32_t node = 1; node <= NODES; node++)
-        cr_assert_not(cluster.has_old_view[node]);
+        cr_assert_not(slow_cluster_has_old_view(node));
     checks++;
 }
 

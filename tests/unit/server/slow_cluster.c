@@ -113,10 +113,14 @@ static void adopt_latest_view(uint32_t node)
     pthread_mutex_lock(&cluster.sim.mutex);
     fake_topology_publish(s->topology, cluster.sim.views[cluster.sim.view_count - 1]);
     pthread_mutex_unlock(&cluster.sim.mutex);
-    cluster.has_old_view[node] = false;
     splits_follow(s, topology_view(s->topology));
     layout_refresh(s);
     cr_assert(layout_adopt(s->layout));
+}
+
+bool slow_cluster_has_old_view(uint32_t node)
+{
+    return topology_view(cluster.servers[node].topology)->index < cluster.proposed_index;
 }
 
 void slow_cluster_apply(struct buf *command)
@@ -139,10 +143,9 @@ int topology_propose_wait(struct topology_store *t, struct topology_proposal *p)
     err = sim_apply(&cluster.sim, &command);
     if (err != 0)
         return err;
-    for (uint32_t node = 2; node <= NODES; node++) {
+    cluster.proposed_index = topology_view(cluster.servers[1].topology)->index;
+    for (uint32_t node = 2; node <= NODES; node++)
         fake_topology_publish(cluster.servers[node].topology, old[node]);
-        cluster.has_old_view[node] = true;
-    }
     adopt_latest_view(1);
     if (cluster.after_proposal != NULL)
         cluster.after_proposal();

@@ -22,7 +22,7 @@ struct slow_cluster {
     struct sim sim;
     struct server servers[NODES + 1]; /* by node id */
     struct progress progress[NODES + 1][PARTITIONS];
-    bool has_old_view[NODES + 1];
+    uint64_t proposed_index;                /* of the view after the last proposal */
     unsigned outbox_checks_left;            /* the outboxes are empty after so many checks */
     uint32_t truncations;                   /* added to those of every partition */
     uint64_t uncommitted_bytes[PARTITIONS]; /* see slow_cluster_note_write */
@@ -39,6 +39,8 @@ extern struct slow_cluster cluster; /* each test is a process of its own */
 /* Node i + 1 leads partition i. */
 void slow_cluster_begin(uint32_t partitions);
 void slow_cluster_end(void);
+/* Whether the node lacks the last proposal. A change of the ISR can bring it the latest view at any time. */
+bool slow_cluster_has_old_view(uint32_t node);
 /* Applies a command, which all nodes see at once. Frees it. */
 void slow_cluster_apply(struct buf *command);
 

@@ -256,7 +256,7 @@ static void expect_switch_known_at_purge(struct reader request)
     if (read_request(request).op != SPLIT_OP_PURGE)
         return;
     for (uint32_t node = 1; node <= NODES; node++)
-        cr_assert_not(cluster.has_old_view[node]);
+        cr_assert_not(slow_cluster_has_old_view(node));
     checks++;
 }
 

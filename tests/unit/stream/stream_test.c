@@ -494,6 +494,29 @@ Test(stream, records_without_a_time_are_as_old_as_their_file)
     end();
 }
 
+Test(stream, the_default_retention_counts_from_the_append_and_waits_for_the_sink)
+{
+    struct stream_retention age = {.max_age_ms = 3600000, .max_bytes = -1, .segment_ms = 1, .ages_from_append = true};
+    int64_t now = clock_wall_ms(), later = now + 2 * age.max_age_ms;
+    struct stream_appended a;
+    struct stream *s;
+
+    begin();
+    s = open_stream(1, "orders", 0);
+    cr_assert_eq(produce_at(s, batch(2, 1000, -1, -1, 10), now, &a), 0);
+    (void)stream_retain(s, &age, now);
+    cr_assert_eq(stream_start(s), 0);
+    age.waits_for_sink = true;
+    stream_set_sink_progress(s, 1);
+    (void)stream_retain(s, &age, later);
+    cr_assert_eq(stream_start(s), 0);
+    stream_set_sink_progress(s, 2);
+    (void)stream_retain(s, &age, later);
+    cr_assert_eq(stream_start(s), 2);
+    stream_unref(s);
+    end();
+}
+
 /* Past the checks, which would mend the maximum or refuse a filler. */
 static void store(struct stream *s, unsigned records, int64_t first_ms, int64_t max_ms)
 {

@@ -3,28 +3,11 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "apply_command.h"
 #include "base/err.h"
 #include "cluster/topology/acl/access.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
-
-static int apply(struct topo_state *s, struct buf *command)
-{
-    struct topo_result answer;
-
-    cr_assert_eq(topo_state_apply(s, buf_slice(command), &answer), 0);
-    buf_fini(command);
-    return answer.err;
-}
-
-static void form(struct topo_state *s, uint32_t level)
-{
-    static const uint8_t id[16] = {1};
-    struct buf b = {0};
-
-    topo_cmd_form(&b, id, 2, level, id);
-    cr_assert_eq(apply(s, &b), 0);
-}
 
 static struct topo_rule on_topic(const char *name)
 {

@@ -1,7 +1,9 @@
 #include <criterion/criterion.h>
+#include <stdio.h>
 
 #include "base/err.h"
 #include "base/regex.h"
+#include "cluster/topology/cdc_config.h"
 #include "cluster/topology/policy/policy.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
@@ -170,4 +172,61 @@ Test(parameter, a_vhost_has_no_more_queues_than_its_limit)
                                    &why));
     cr_assert_eq(apply(), 0);
     cr_assert_eq(declare("d"), 0);
+}
+
+static const struct topo_exchange *declare_exchange(const char *name)
+{
+    const struct topo_exchange x = {.vhost = SLICE_LIT("/"), .name = slice_str(name), .type = TOPO_TOPIC};
+
+    topo_cmd_exchange_declare(&command, &x);
+    cr_assert_eq(apply(), 0);
+    return topo_exchange_find(&s.v, x.vhost, x.name);
+}
+
+/* A cached match costs no steps, so a node that has routed messages reaches a policy that the others skip. */
+Test(parameter, the_policy_cache_does_not_affect_the_stored_state)
+{
+    enum { EXPENSIVE_POLICIES = 25 };
+    static const char name[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaab";
+    const struct topo_capture capture = {.name = SLICE_LIT("c"),
+                                         .match = SLICE_LIT("*"),
+                                         .vhost = SLICE_LIT("/"),
+                                         .exchange = slice_str(name)};
+    const struct topo_exchange *source = declare_exchange(name);
+    struct topo_binding binding = {.source_id = declare_exchange("alternate")->id, .kind = TOPO_TO_QUEUE};
+    struct buf snapshot = {0}, expected = {0};
+    struct topo_state restarted = {0};
+    struct topo_result answer;
+
+    cr_assert_eq(declare("q"), 0);
+    binding.destination_id = topo_queue_find(&s.v, SLICE_LIT("/"), SLICE_LIT("q"))->id;
+    topo_cmd_bind(&command, &binding);
+    cr_assert_eq(apply(), 0);
+    for (int i = 0; i < EXPENSIVE_POLICIES; i++) {
+        char policy[32];
+
+        snprintf(policy, sizeof(policy), "expensive%d", i);
+        cr_assert_eq(put(PARAMETER_POLICY, "/", policy, "{'pattern':'^(a+)+$','definition':{'expires':1}}"),
+                     0);
+    }
+    cr_assert_eq(put(PARAMETER_POLICY, "/", "last",
+                     "{'pattern':'b$','definition':{'alternate-exchange':'alternate'}}"),
+                 0);
+    topo_cmd_capture_put(&command, &capture);
+    cr_assert_eq(apply(), 0);
+    topo_state_encode(&s.v, &snapshot);
+    cr_assert_eq(topo_state_decode(&restarted, buf_slice(&snapshot)), 0);
+    cr_assert_null(topo_policy_alternate(&s.v, source).data);
+    cr_assert(slice_eq(topo_policy_alternate(&s.v, source), SLICE_LIT("alternate")));
+
+    topo_cmd_capture_delete(&command, capture.name);
+    cr_assert_eq(topo_state_apply(&restarted, buf_slice(&command), &answer), 0);
+    cr_assert_eq(apply(), 0);
+    buf_clear(&snapshot);
+    topo_state_encode(&s.v, &snapshot);
+    topo_state_encode(&restarted.v, &expected);
+    cr_assert(slice_eq(buf_slice(&snapshot), buf_slice(&expected)));
+    buf_fini(&snapshot);
+    buf_fini(&expected);
+    topo_state_free(&restarted);
 }

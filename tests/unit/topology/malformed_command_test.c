@@ -12,12 +12,15 @@
 #include "cluster/raft/raft_log.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/compare_and_set.h"
+#include "cluster/topology/hold_epoch.h"
 #include "cluster/topology/policy/parameter.h"
 #include "cluster/topology/acl/rule.h"
 #include "cluster/topology/libraries.h"
+#include "cluster/topology/settings_change.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state.h"
 #include "cluster/topology/stream_queue_topic_names.h"
+#include "cluster/topology/tiered_topics.h"
 #include "cluster/topology/topic_move.h"
 #include "cluster/topology/upgrade.h"
 #include "log/effect.h"
@@ -97,6 +100,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_BIND: topo_cmd_bind(b, &(struct topo_binding){.source_id = 1, .kind = TOPO_TO_QUEUE, .destination_id = 2, .routing_key = s, .args = s}); break;
     case TOPO_CMD_UNBIND: topo_cmd_unbind(b, &(struct topo_binding){.source_id = 1, .kind = TOPO_TO_QUEUE, .destination_id = 2, .routing_key = s, .args = s}); break;
     case TOPO_CMD_TOPIC_CREATE: topo_cmd_topic_create(b, &topic); break;
+    case TOPO_CMD_TOPIC_ADOPT: topo_cmd_topic_adopt(b, &topic, SLICE_NONE); break;
     case TOPO_CMD_TOPIC_DELETE: topo_cmd_topic_delete(b, s); break;
     case TOPO_CMD_TOPIC_PARTITIONS: topo_cmd_topic_partitions(b, s, 8); break;
     case TOPO_CMD_TOPIC_CONFIGS_EDIT: topo_cmd_topic_configs_edit(b, s, SLICE_NONE, SLICE_NONE); break;
@@ -104,6 +108,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_ALLOCATE_PRODUCER_IDS: topo_cmd_allocate_producer_ids(b, 1000); break;
     case TOPO_CMD_CONFIG_PUT: topo_cmd_config_put(b, s, s); break;
     case TOPO_CMD_CONFIG_EDIT: topo_cmd_config_edit(b, s, SLICE_NONE, SLICE_NONE); break;
+    case TOPO_CMD_SETTINGS_CHANGE: topo_cmd_settings_change(b, SLICE_LIT("\x05\x28\x01" "a\x01" "1\x05\x28\x01" "b\x01" "2")); break;
     case TOPO_CMD_GUARD:
         topo_cmd_guard(b, &(struct topology){.level = 6, .min_insync = 2}, TOPO_OF_MIN_INSYNC, SLICE_NONE);
         topo_cmd_cluster_settings(b, 3, 2);
@@ -169,6 +174,8 @@ Test(command, a_short_one_is_known_beforehand_and_changes_nothing)
     struct buf before = {0}, after = {0}, b = {0};
 
     form(&s);
+    s.v.level = EFFECT_LEVEL_MAX;
+    apply(&s, TOPO_CMD_CONFIG_PUT); /* runs the level's migration */
     encode_but_index(&s, &before);
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
         buf_clear(&b);
@@ -232,6 +239,7 @@ static const struct {
     {TOPO_CMD_BIND, 0x0a1992f0},
     {TOPO_CMD_UNBIND, 0xa80c19c4},
     {TOPO_CMD_TOPIC_CREATE, 0xdcd30c7b},
+    {TOPO_CMD_TOPIC_ADOPT, 0xb5393581},
     {TOPO_CMD_TOPIC_DELETE, 0x48595d96},
     {TOPO_CMD_TOPIC_PARTITIONS, 0x2263cdf1},
     {TOPO_CMD_TOPIC_CONFIGS, 0x7cf709fa},
@@ -242,6 +250,7 @@ static const struct {
     {TOPO_CMD_CONFIG_DELETE, 0x64d8ec91},
     {TOPO_CMD_CONFIG_EDIT, 0x53f260a6},
     {TOPO_CMD_GUARD, 0x68e5d48c},
+    {TOPO_CMD_SETTINGS_CHANGE, 0x68100b0a},
     {TOPO_CMD_PARTITIONS_PLACE, 0xfbde66c2},
     {TOPO_CMD_PARTITION_CHANGE, 0xa9e330ef},
     {TOPO_CMD_PARTITION_INSYNC, 0x8ee773b0},
@@ -358,6 +367,39 @@ Test(command, a_guard_refuses_when_its_subject_has_changed_and_only_then)
     }
     buf_fini(&parameter);
     buf_fini(&permission);
+}
+
+static int answer_to(struct topo_state *s, struct buf *command)
+{
+    struct topo_result answer;
+
+    cr_assert_eq(topo_state_apply(s, buf_slice(command), &answer), 0);
+    buf_fini(command);
+    return answer.err;
+}
+
+Test(command, a_hold_epoch_ends_when_a_node_leaves_or_returns)
+{
+    static const enum topo_node_state states[] = {TOPO_NODE_FENCED, TOPO_NODE_ACTIVE};
+    struct topo_state s = {0};
+    struct buf b = {0};
+
+    form(&s);
+    apply(&s, TOPO_CMD_NODE_REGISTER);
+    s.v.level = CLOSED_QUEUES_LEVEL;
+    for (size_t i = 0; i < ARRAY_LEN(states); i++) {
+        uint32_t before = topo_hold_epoch(&s.v);
+
+        topo_cmd_node_state(&b, 1, topo_node_find(&s.v, 1)->epoch, states[i], 0);
+        cr_assert_eq(answer_to(&s, &b), 0);
+        for (uint32_t epoch = before; epoch <= before + 1; epoch++) {
+            topo_cmd_guard_holds(&b, 0, 0, epoch);
+            topo_cmd_vhost_add(&b, SLICE_LIT("guarded"));
+            cr_assert_eq(answer_to(&s, &b) == ERR_MISMATCH, epoch == before);
+        }
+    }
+    cr_assert_eq(topo_hold_epoch(&s.v), 3);
+    topo_state_free(&s);
 }
 
 /* Guards in the Raft log hold it. */

@@ -531,7 +531,7 @@ Test(replay, logs_mean_what_they_meant_and_snapshots_say_the_same)
 {
     static const uint32_t sums[EFFECT_LEVEL_MAX + 1] = {
         0,          0,          0x3b541bb4, 0xc90cd4dc, 0xbbfcfceb, 0xa8542dda, 0x9f13c721, 0x41797072,
-        0x41497645, 0x217640ef, 0x5f910902, 0x327578fd, 0x387578df, 0xaab680b6, 0xacde9d26, 0xbb7dded1};
+        0x41497645, 0x217640ef, 0x5f910902, 0x327578fd, 0x387578df, 0xaab680b6, 0xacde9d26, 0xf004ef9a};
 
     for (uint32_t level = 2; level <= EFFECT_LEVEL_MAX; level++) {
         uint32_t sum = sum_of_logs(level);

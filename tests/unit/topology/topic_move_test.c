@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/partition.h"
+#include "cluster/topology/reassignment.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state.h"
 #include "cluster/topology/topic_move.h"
@@ -136,6 +137,20 @@ Test(topic_move, a_refused_switch_cannot_be_applied_later, .init = reserve)
     cr_assert_not(switches());
     cr_assert_eq(run(step_of(MOVE_REQUEST)), 0);
     cr_assert_eq(run(delayed), ERR_MISMATCH);
+}
+
+Test(topic_move, a_cancellation_after_the_switch_requests_the_former_replicas)
+{
+    form(LATE_CANCEL_LEVEL);
+    cr_assert_eq(run(step_of(MOVE_REQUEST)), 0);
+    cr_assert_eq(run(step_of(MOVE_RESERVE)), 0);
+    cr_assert(switches());
+    entry.replicas.count = 0;
+    cr_assert_eq(run(step_of(MOVE_REQUEST)), 0);
+
+    struct topo_replica_set wanted = topo_move_request(&s.v, entry.topic_id, 0);
+
+    cr_assert(topo_set_same_order(&wanted, &(struct topo_replica_set){3, {1, 2, 3}}));
 }
 
 Test(topic_move, the_mover_does_not_override_a_newer_request, .init = reserve)

@@ -6,10 +6,6 @@ set -u
 source "${0%/*}/common.sh"
 [[ -w /proc/1/fd/2 ]] && exec 2>>/proc/1/fd/2 # Kubernetes discards the output of hooks
 
-get_statefulset() {
-    kubernetes_get "/apis/apps/v1/namespaces/$GOMSG_POD_NAMESPACE/statefulsets/${GOMSG_NODE_NAME%-*}"
-}
-
 # Prints the field `replicas` of the section $1 of the object on standard input.
 replicas_in() {
     sed -n '/^  "'"$1"'": {/,/^  }/s/^    "replicas": \([0-9]*\).*/\1/p'

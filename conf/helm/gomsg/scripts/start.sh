@@ -34,6 +34,13 @@ undrain_after_restart() {
     rm -f "$drained_marker"
 }
 
+# Otherwise a later removal of this node would delete its data, as if it had been scaled down.
+forget_cancelled_scale_down() {
+    [[ -e $GOMSG_DATA_DIR/$scaled_down_marker ]] || return 0
+    until gomsgctl check in-service &>/dev/null; do sleep 1; done
+    rm -f "$GOMSG_DATA_DIR/$scaled_down_marker"
+}
+
 delete_data_from_before_scale_down() {
     [[ -e $removed_dir/$scaled_down_marker ]] || return 0
     until gomsgctl check ready &>/dev/null; do sleep 1; done
@@ -75,6 +82,7 @@ server=$!
 trap stop_server TERM INT
 trap 'kill -HUP $server' HUP
 undrain_after_restart &
+forget_cancelled_scale_down &
 delete_data_from_before_scale_down &
 reload_renewed_certificates "$checksum" &
 
@@ -84,6 +92,7 @@ status=$?
 
 if ((status == 3)); then
     log "this node was removed; its data moves to $removed_dir, and the next start joins as a new node"
-    rm -rf "$removed_dir" && mv "$GOMSG_DATA_DIR" "$removed_dir" && exit 0
+    [[ ! -e $removed_dir ]] || mv "$removed_dir" "$removed_dir.$(date +%s)"
+    mv "$GOMSG_DATA_DIR" "$removed_dir" && exit 0
 fi
 exit "$status"

@@ -121,3 +121,13 @@ outside-kafka: {port: 9094, section: kafka, option: {{ if .Values.tls.existingSe
 {{- end -}}
 {{- toYaml $env -}}
 {{- end }}
+
+{{/* The variables with which gomsgctl reaches a bucket, as list items. */}}
+{{- define "gomsg.bucketEnv" -}}
+{{- range $option, $value := .Values.config.s3 }}
+- {name: GOMSG_S3_{{ upper $option }}, value: {{ quote $value }}}
+{{- end }}
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}

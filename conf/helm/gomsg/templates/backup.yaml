@@ -49,12 +49,7 @@ spec:
               env:
                 - name: GOMSG_PASSWORD
                   valueFrom: {secretKeyRef: {name: {{ include "gomsg.secretName" . | quote }}, key: {{ .Values.backup.user }}-password}}
-                {{- range $option, $value := .Values.config.s3 }}
-                - {name: GOMSG_S3_{{ upper $option }}, value: {{ quote $value }}}
-                {{- end }}
-                {{- with .Values.extraEnv }}
-                {{- toYaml . | nindent 16 }}
-                {{- end }}
+                {{- include "gomsg.bucketEnv" . | nindent 16 }}
               resources: {{ toJson .Values.backup.resources }}
               securityContext: {{ toJson .Values.securityContext }}
               volumeMounts:

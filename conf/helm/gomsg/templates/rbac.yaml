@@ -16,6 +16,9 @@ metadata:
   {{- include "gomsg.metadata" $ | nindent 2 }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
+  {{- if (.Values.restore).url }}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-restore], verbs: [get, patch]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

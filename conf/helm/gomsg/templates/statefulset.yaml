@@ -71,6 +71,31 @@ spec:
                   matchLabels:
                     {{- include "gomsg.selector" . | nindent 20 }}
       {{- end }}
+      {{- if (.Values.restore).url }}
+      # Not part of start.sh, because a restore may take longer than the startup probe allows.
+      initContainers:
+        - name: restore
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/bin/bash, /etc/gomsg/chart/restore.sh]
+          args: {{ concat (list .Values.restore.url "--name" .Values.restore.name) (.Values.restore.extraArgs | default list) | toJson }}
+          env:
+            - {name: GOMSG_DATA_DIR, value: /var/lib/gomsg/data}
+            - name: GOMSG_CLUSTER_EXPECTED_NODES
+              valueFrom: {configMapKeyRef: {name: {{ $name }}, key: expected-nodes}}
+            - name: GOMSG_NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: GOMSG_POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: GOMSG_POD_RESTORE_STATE, value: {{ $name }}-restore}
+            {{- include "gomsg.bucketEnv" . | nindent 12 }}
+          resources: {{ toJson .Values.resources }}
+          securityContext: {{ toJson .Values.securityContext }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/gomsg}
+            - {name: chart, mountPath: /etc/gomsg/chart, readOnly: true}
+            - {name: temporary, mountPath: /var/tmp}
+      {{- end }}
       containers:
         - name: gomsg
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
@@ -151,6 +176,9 @@ spec:
       volumes:
         - name: chart
           configMap: {name: {{ $name }}}
+        {{- if (.Values.restore).url }}
+        - {name: temporary, emptyDir: {}}
+        {{- end }}
         {{- range $volume, $secret := $secrets }}
         {{- if $secret }}
         - name: {{ $volume }}

@@ -154,8 +154,6 @@ bool kafka_access_finish(struct move *m, json_t *rows)
 
 void kafka_access_close(struct move *m)
 {
-    if (m->transfer.account.exists)
-        kafka_acls_revoke_own(m);
     import_account_close(&m->transfer.account, m->options);
     access_report_fini(&m->transfer.access);
     json_decref(m->access.verifiers);

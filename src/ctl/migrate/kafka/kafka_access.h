@@ -36,7 +36,6 @@ bool kafka_access_read_default(struct move *m, bool has_acls, bool *ret_denies, 
 bool kafka_acls_open_target(struct move *m); /* with the import's account, if the target requires a login */
 bool kafka_acls_copy(struct move *m);
 void kafka_acls_warn_of_export(struct move *m);
-void kafka_acls_revoke_own(struct move *m); /* those of the import's account */
 
 bool kafka_users_copy(struct move *m);  /* kafka_users.c */
 bool kafka_quotas_copy(struct move *m); /* kafka_quotas.c */

@@ -300,12 +300,6 @@ static bool read_source(struct move *m, json_t *wanted)
 
 /* ---- the import's own account ---- */
 
-static struct slice own_principal(const struct move *m, char text[64])
-{
-    snprintf(text, 64, USER_PREFIX "%s", m->transfer.account.name);
-    return slice_str(text);
-}
-
 static bool open_account(struct move *m)
 {
     if (!import_account_open(&m->transfer.account, m->options, m->source.cluster_id))
@@ -325,16 +319,9 @@ static void switch_to_account(struct move *m)
 /* Does nothing for a caller that has logged in. */
 static bool use_account(struct move *m)
 {
-    struct import_account *account = &m->transfer.account;
-    struct acl grant;
-    char text[64];
-
-    if (account->exists || m->options->user != NULL)
+    if (m->transfer.account.exists || m->options->user != NULL)
         return true;
     if (!open_account(m))
-        return false;
-    grant = total(RULE_CLUSTER, RULE_LITERAL, RULE_CLUSTER_NAME, own_principal(m, text), ALLOW);
-    if (!account->administers && !send_batch(&m->target, &create, &grant, 1))
         return false;
     switch_to_account(m);
     return true;
@@ -353,39 +340,10 @@ bool kafka_acls_open_target(struct move *m)
     if (!side_open(&m->target, m->imports ? log_in : NULL, m))
         return false;
     m->access.target_denies = m->imports && target_option_contains(&m->access.admin, ALLOW_OPTION, "false");
+    if (m->access.verifiers != NULL && !m->transfer.access.dry_run && !m->transfer.access.skip &&
+        import_loses_access_to_passwords(m->options))
+        return use_account(m);
     return !m->access.target_denies || use_account(m);
-}
-
-/* An account that is no administrator gets an ACL beside each one, which closes no further resource. */
-static bool grant_own(struct move *m, json_t *wanted, json_t *present)
-{
-    json_t *grants = json_object(), *sets[] = {wanted, present};
-    struct acl a, grant;
-    char text[64];
-    bool ok;
-
-    for (size_t i = 0; m->transfer.account.exists && !m->transfer.account.administers && i < ARRAY_LEN(sets);
-         i++) {
-        FOR_EACH_ACL(sets[i], a)
-        {
-            grant = total(a.type, a.pattern, a.name, own_principal(m, text), ALLOW);
-            if ((a.type == RULE_TOPIC || a.type == RULE_GROUP) && !set_has(present, &grant))
-                set_add(grants, &grant);
-        }
-    }
-    ok = send_all(&m->target, &create, grants, ALLOW);
-    json_decref(grants);
-    return ok;
-}
-
-void kafka_acls_revoke_own(struct move *m)
-{
-    char text[64];
-    struct acl filter = {ANY, ANY, ANY, ANY, SLICE_NONE, own_principal(m, text), SLICE_NONE};
-
-    if (m->target.login.user == m->transfer.account.name && m->target.code != EXIT_UNREACHABLE &&
-        m->target.broker_count != 0)
-        (void)send_batch(&m->target, &delete, &filter, 1);
 }
 
 /* ---- comparing ---- */
@@ -437,7 +395,6 @@ static void sort_surplus(struct move *m, json_t *wanted, json_t *present, json_t
 {
     json_t *closed = json_object();
     struct acl a;
-    char text[64];
 
     FOR_EACH_ACL(wanted, a)
     {
@@ -447,7 +404,7 @@ static void sort_surplus(struct move *m, json_t *wanted, json_t *present, json_t
     m->access.target_acls = json_object_size(wanted);
     FOR_EACH_ACL(present, a)
     {
-        if (set_has(wanted, &a) || slice_eq(a.principal, own_principal(m, text)))
+        if (set_has(wanted, &a))
             continue;
         if (is_outdated(m, &a))
             set_add(outdated, &a);
@@ -526,7 +483,7 @@ bool kafka_acls_copy(struct move *m)
         ok = false;
     }
     if (ok && !access->dry_run && json_object_size(wanted) + json_object_size(outdated) != 0)
-        ok = use_account(m) && grant_own(m, wanted, present) && apply(m, missing, outdated);
+        ok = use_account(m) && apply(m, missing, outdated);
     access_report_count(access, "acls", json_object_size(missing));
     json_decref(m->access.acls);
     m->access.acls = wanted;

@@ -37,10 +37,10 @@ static bool fail_mismatch(struct move *m, const struct lane *lane, int64_t end)
             (long long)lane->offset_map.target);
     return side_fail(&m->target,
                      "topic %s, partition %d holds records that are not from %s (it ends at offset %lld, not "
-                     "%lld); exclude it with --topics, or delete the target topic if the records are not "
+                     "%lld); %s, or delete the target topic if the records are not "
                      "needed and no other migration is running",
                      topic, lane->to->index, m->source.options.server, (long long)end,
-                     (long long)lane->offset_map.target);
+                     (long long)lane->offset_map.target, move_alternative(m));
 }
 
 static bool reconcile(struct move *m, struct lane *lane)
@@ -172,11 +172,23 @@ static size_t record_bytes(const struct record *r)
     return RECORD_OVERHEAD + r->key.len + r->value.len + r->headers.len;
 }
 
+/* Whether the batch under construction, whose source batches have the maximum timestamp `time`, takes `r`. */
+static bool continues_batch(const struct move *m, const struct lane *lane, const struct record *r,
+                            int64_t time, bool fits)
+{
+    const struct batch_header *source = &lane->from.header;
+
+    if (!m->keeps_stream_ids)
+        return fits;
+    return source->max_timestamp == time && (fits || r->offset != source->base_offset);
+}
+
 /* Builds a batch of at most `space` bytes, but with at least one record if the lane has any. */
 static bool make_batch(struct move *m, struct lane *lane, size_t space)
 {
     const struct record *r = peek_record(m, lane);
     uint16_t codec = lane->from.header.attributes & BATCH_ATTR_CODEC;
+    int64_t time = lane->from.header.max_timestamp;
     struct offset_map_draft draft = {0};
     struct buf body = {0};
 
@@ -189,7 +201,8 @@ static bool make_batch(struct move *m, struct lane *lane, size_t space)
         offset_map_draft_add(&draft, r->offset);
         cursor_consume(&lane->from);
         r = peek_record(m, lane);
-    } while (r != NULL && draft.runs.len < RUNS_BYTES && m->builder.bytes.len + record_bytes(r) <= space);
+    } while (r != NULL && draft.runs.len < RUNS_BYTES &&
+             continues_batch(m, lane, r, time, m->builder.bytes.len + record_bytes(r) <= space));
     buf_fini(&body);
     lane->batch_offsets = m->builder.count;
     move_add_entry(m, lane, &draft);
@@ -309,8 +322,9 @@ static bool append(struct move *m)
 
     if (m->preserve_offsets && m->target.code == EXIT_REFUSED)
         fprintf(stderr,
-                "--preserve-offsets requires the alter permission on the topic, and a topic that does not "
-                "back a Redis stream.\n");
+                "%s requires the alter permission on the topic, and a topic that does not back a Redis "
+                "stream.\n",
+                m->from_backup ? "A restore" : "--preserve-offsets");
     for (size_t i = 0; i < m->count && m->target.code == EXIT_DONE; i++) {
         all += m->lanes[i]->batch.len == 0 ? 0 : (uint64_t)m->lanes[i]->batch_offsets;
         if (m->lanes[i]->batch.len != 0 && !on_produced(m, m->lanes[i]))

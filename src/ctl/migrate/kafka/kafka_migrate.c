@@ -177,7 +177,7 @@ static bool run(struct move *m, const struct ctl_options *o, const struct verb *
     return (m->transfer.once || follow(m)) && finish(m, o, v);
 }
 
-static void prepare(struct side *s, const struct ctl_options *o, struct link_login login)
+void move_prepare_side(struct side *s, const struct ctl_options *o, struct link_login login)
 {
     s->options = *o;
     s->login = login;
@@ -214,21 +214,6 @@ static bool parse_args(struct move *m, const struct ctl_line *l, const struct ve
     return false;
 }
 
-/* Returns the node's Kafka address (owned), or prints an error and returns NULL. */
-static char *own_address(const struct ctl_options *o, int *ret_code)
-{
-    const char *listener = o->tls ? "kafka_tls" : "kafka";
-    json_t *status = client_status(o, ret_code);
-    char *address = client_listener(status, listener, o);
-
-    if (status != NULL && address == NULL) {
-        fprintf(stderr, "gomsgctl: the node has no listener for %s; specify one with --address\n", listener);
-        *ret_code = EXIT_REFUSED;
-    }
-    json_decref(status);
-    return address;
-}
-
 int move_kafka_main(const struct ctl_line *l, const struct verb *v)
 {
     bool imports = verb_in_group(v, "import");
@@ -245,15 +230,16 @@ int move_kafka_main(const struct ctl_line *l, const struct verb *v)
 
     if (!parse_args(&m, l, v, &address, &mechanism))
         return EXIT_USAGE;
-    if (address == NULL && (address = reported = own_address(&l->options, &code)) == NULL) {
+    if (address == NULL && (address = reported = transfer_own_address(&l->options, "kafka", &code)) == NULL) {
         kafka_access_close(&m);
         return code;
     }
     here.server = address;
-    prepare(imports ? &m.target : &m.source, &here,
-            (struct link_login){SASL_PLAIN, here.user, here.user == NULL ? NULL : client_password(&here)});
-    prepare(imports ? &m.source : &m.target, &m.transfer.peer,
-            (struct link_login){mechanism, m.transfer.peer.user, m.transfer.password});
+    move_prepare_side(
+        imports ? &m.target : &m.source, &here,
+        (struct link_login){SASL_PLAIN, here.user, here.user == NULL ? NULL : client_password(&here)});
+    move_prepare_side(imports ? &m.source : &m.target, &m.transfer.peer,
+                      (struct link_login){mechanism, m.transfer.peer.user, m.transfer.password});
     if (run(&m, &l->options, v))
         code = m.differs ? EXIT_REFUSED : EXIT_DONE;
     else

@@ -40,6 +40,7 @@ struct move_topic {
     struct side_topic *from, *to; /* borrowed */
     json_t *settings;             /* owned; configs for the target, as strings */
     bool compacted;               /* according to `settings` */
+    bool default_retention;       /* nobody has set retention.ms at the source */
     bool lenient;                 /* the target has the temporary configs for copying */
     struct lane **lanes;          /* owned, by partition */
     int32_t count;
@@ -53,6 +54,8 @@ struct move {
     struct side source, target;
     const char *topic_patterns, *group_patterns;
     bool preserve_offsets;
+    bool keeps_stream_ids;      /* the id of a Redis stream entry has its batch's maximum timestamp */
+    bool from_backup;           /* `source` has no connection, and its parts hold their start offsets */
     struct move_topic **topics; /* owned; indexed like source.topics; NULL if not copied */
     size_t topic_count;
     /* Owned arrays with one element per lane, grouped by topic. */
@@ -67,12 +70,35 @@ struct move {
 };
 
 int move_kafka_main(const struct ctl_line *l, const struct verb *v); /* returns the exit code */
+void move_prepare_side(struct side *s, const struct ctl_options *o, struct link_login login);
+
+/* For messages: how the user avoids a target topic that has other data. */
+static inline const char *move_alternative(const struct move *m)
+{
+    return m->from_backup ? "restore it under another name with --as" : "exclude it with --topics";
+}
 
 /* kafka_topics.c */
 bool move_matches(const char *patterns, struct slice name); /* comma-separated globs */
 void move_warn_unmatched(const struct move *m);             /* --topics patterns that match nothing */
 /* Adds lanes for the topics and partitions in the source's metadata that have none yet. */
 bool move_add_topics(struct move *m);
+/* The part of that which reads nothing from the source, for the topics in m->topics. */
+bool move_add_lanes(struct move *m);
+/* Creates the topic at the target, unless it exists, and waits until it is listed. */
+bool move_create_topic(struct side *s, const char *topic, int32_t partitions, int16_t replicas,
+                       const struct link_setting *settings, size_t count);
+enum move_selection {
+    MOVE_ALL,
+    MOVE_OWN,      /* set on the topic */
+    MOVE_EXPLICIT, /* set on the topic or inherited, but no built-in default */
+    MOVE_COPIED    /* what a migration copies */
+};
+/* Returns those configs of the topic (owned), or NULL after a fatal error. */
+json_t *move_settings(struct side *s, const char *topic, enum move_selection which);
+/* Changes the configs in one atomic request. A NULL value selects the default. */
+bool move_change_settings(struct side *s, const char *topic, const struct link_setting *settings,
+                          size_t count);
 /* Applies the source's current configs to the target, including those that would have hindered the copy. */
 bool move_finish_topics(struct move *m);
 /* Builds a request for all configs of one resource. */

@@ -4,7 +4,8 @@
 #include "base/mem.h"
 #include "ctl/migrate/kafka/kafka_migrate.h"
 
-enum { RESOURCE_TOPIC = 2, SOURCE_TOPIC = 1, SETTINGS_MAX = 256 };
+enum { RESOURCE_TOPIC = 2, SOURCE_TOPIC = 1, SOURCE_DEFAULT = 5, SETTINGS_MAX = 256 };
+enum { OPERATION_SET, OPERATION_DELETE };
 
 static const struct link_api describe = LINK_API(DESCRIBE_CONFIGS, describe_configs, 2, "Results", NULL);
 static const struct link_api alter =
@@ -112,8 +113,9 @@ void move_describe_configs(struct side *s, struct link_request *r, int8_t type, 
     kout_bool(o, "IncludeDocumentation", false);
 }
 
-/* Returns all configs of the topic, or only those to copy (owned). Returns NULL after a fatal error. */
-static json_t *settings_of(struct side *s, const char *topic, bool all)
+/* Returns the selected configs of the topic (owned), or NULL after a fatal error. */
+static json_t *settings_of(struct side *s, const char *topic, enum move_selection which,
+                           bool *ret_default_retention)
 {
     struct link_request r;
     json_t *settings;
@@ -128,10 +130,17 @@ static json_t *settings_of(struct side *s, const char *topic, bool all)
     (void)kin_array(&in, "Configs");
     while (kin_item(&in) && json_object_size(settings) < SETTINGS_MAX) {
         struct slice name = kin_string(&in, "Name"), value = kin_string(&in, "Value");
-        bool own = kin_i8(&in, "ConfigSource", 0) == SOURCE_TOPIC && !is_among(name, local, ARRAY_LEN(local));
+        int8_t source = kin_i8(&in, "ConfigSource", 0);
+        const bool selected[] = {[MOVE_ALL] = true,
+                                 [MOVE_OWN] = source == SOURCE_TOPIC,
+                                 [MOVE_EXPLICIT] = source != SOURCE_DEFAULT,
+                                 [MOVE_COPIED] =
+                                     (source == SOURCE_TOPIC && !is_among(name, local, ARRAY_LEN(local))) ||
+                                     is_among(name, vital, ARRAY_LEN(vital)) || lenient_value(name) != NULL};
 
-        if (value.data != NULL &&
-            (all || own || is_among(name, vital, ARRAY_LEN(vital)) || lenient_value(name) != NULL))
+        if (slice_eq(name, SLICE_LIT("retention.ms")))
+            *ret_default_retention = source == SOURCE_DEFAULT && slice_eq(value, SLICE_LIT("604800000"));
+        if (value.data != NULL && selected[which])
             json_object_setn_new(settings, (const char *)name.data, name.len,
                                  json_stringn((const char *)value.data, value.len));
     }
@@ -154,26 +163,48 @@ static bool check_result(struct side *s, int16_t code, const struct link_api *ap
                      (const char *)why.data);
 }
 
-static bool set(struct side *s, const char *topic, const char *name, const char *value, bool quiet)
+json_t *move_settings(struct side *s, const char *topic, enum move_selection which)
+{
+    return settings_of(s, topic, which, &(bool){false});
+}
+
+static int16_t alter_settings(struct side *s, const char *topic, const struct link_setting *settings,
+                              size_t count, struct kin *ret)
 {
     struct link_request r;
     struct kout *o = side_begin(s, &r, &alter);
-    struct kin in;
-    int16_t code;
 
     kout_array(o, "Resources");
     kout_item(o);
     kout_i8(o, "ResourceType", RESOURCE_TOPIC);
     kout_str(o, "ResourceName", topic);
     kout_array(o, "Configs");
-    kout_item(o);
-    kout_str(o, "Name", name);
-    kout_i8(o, "ConfigOperation", 0);
-    kout_str(o, "Value", value);
+    for (size_t i = 0; i < count; i++) {
+        kout_item(o);
+        kout_str(o, "Name", settings[i].name);
+        kout_i8(o, "ConfigOperation", settings[i].value != NULL ? OPERATION_SET : OPERATION_DELETE);
+        kout_str(o, "Value", settings[i].value != NULL ? settings[i].value : "");
+    }
     kout_array_end(o);
     kout_array_end(o);
     kout_bool(o, "ValidateOnly", false);
-    code = side_call(s, SIDE_CONTROLLER, &r, &in);
+    return side_call(s, SIDE_CONTROLLER, &r, ret);
+}
+
+bool move_change_settings(struct side *s, const char *topic, const struct link_setting *settings,
+                          size_t count)
+{
+    struct kin in;
+
+    return check_result(s, alter_settings(s, topic, settings, count, &in), &alter, &in,
+                        "cannot change its settings", topic);
+}
+
+static bool set(struct side *s, const char *topic, const char *name, const char *value, bool quiet)
+{
+    struct kin in;
+    int16_t code = alter_settings(s, topic, &(struct link_setting){name, value}, 1, &in);
+
     if ((code != KAFKA_ERR_INVALID_CONFIG && code != KAFKA_ERR_POLICY_VIOLATION) ||
         is_among(slice_str(name), vital, ARRAY_LEN(vital))) {
         char what[200];
@@ -197,7 +228,7 @@ static bool may_accept(const json_t *listed, const char *name, const char *value
 
 static bool apply_settings(struct move *m, const struct move_topic *t, bool copying)
 {
-    json_t *has = settings_of(&m->target, t->from->name, true), *value;
+    json_t *has = move_settings(&m->target, t->from->name, MOVE_ALL), *value;
     const char *name;
     bool ok = has != NULL;
 
@@ -223,7 +254,7 @@ static bool read_settings(struct move *m, struct move_topic *t)
     const char *policy;
 
     json_decref(t->settings);
-    t->settings = settings_of(&m->source, t->from->name, false);
+    t->settings = settings_of(&m->source, t->from->name, MOVE_COPIED, &t->default_retention);
     policy = json_string_value(json_object_get(t->settings, "cleanup.policy"));
     t->compacted = policy != NULL && strstr(policy, "compact") != NULL;
     return t->settings != NULL;
@@ -261,8 +292,8 @@ static bool await_partitions(struct side *s, const char *topic, int32_t count)
     return s->code == EXIT_DONE;
 }
 
-static bool create(struct side *s, const char *topic, int32_t partitions, const struct link_setting *settings,
-                   size_t count)
+static bool create(struct side *s, const char *topic, int32_t partitions, int16_t replicas,
+                   const struct link_setting *settings, size_t count)
 {
     struct link_request r;
     struct kin in;
@@ -270,11 +301,17 @@ static bool create(struct side *s, const char *topic, int32_t partitions, const 
 
     if (partitions_at(s, topic) != 0)
         return true;
-    link_put_create(side_begin(s, &r, &link_create_topics), topic, partitions, settings, count,
+    link_put_create(side_begin(s, &r, &link_create_topics), topic, partitions, replicas, settings, count,
                     s->options.timeout_ms / 2);
     code = side_call(s, SIDE_CONTROLLER, &r, &in);
     return code == KAFKA_ERR_TOPIC_ALREADY_EXISTS ||
            check_result(s, code, &link_create_topics, &in, "cannot create it", topic);
+}
+
+bool move_create_topic(struct side *s, const char *topic, int32_t partitions, int16_t replicas,
+                       const struct link_setting *settings, size_t count)
+{
+    return create(s, topic, partitions, replicas, settings, count) && await_partitions(s, topic, 1);
 }
 
 /* Creates the topic with the configs that must apply before the first record. */
@@ -286,9 +323,10 @@ static bool create_topic(struct move *m, const struct move_topic *t)
     for (size_t i = 0; i < ARRAY_LEN(vital); i++) {
         settings[n] =
             (struct link_setting){vital[i], json_string_value(json_object_get(t->settings, vital[i]))};
-        n += settings[n].value != NULL;
+        /* apply_settings sets a default retention only if the target has a different one. */
+        n += settings[n].value != NULL && !(t->default_retention && strcmp(vital[i], "retention.ms") == 0);
     }
-    return create(&m->target, t->from->name, t->from->count, settings, n);
+    return create(&m->target, t->from->name, t->from->count, -1, settings, n);
 }
 
 static bool create_journal(struct side *s)
@@ -298,7 +336,7 @@ static bool create_journal(struct side *s)
                                                    {"retention.bytes", "-1"},
                                                    {"max.message.bytes", "1048588"}};
 
-    return create(s, MOVE_JOURNAL, 1, settings, ARRAY_LEN(settings)) && await_partitions(s, MOVE_JOURNAL, 1);
+    return move_create_topic(s, MOVE_JOURNAL, 1, -1, settings, ARRAY_LEN(settings));
 }
 
 static bool add_partitions(struct side *s, const char *topic, int32_t count)
@@ -365,7 +403,7 @@ static bool start_lanes(struct move *m)
 {
     list_lanes(m);
     if (!move_read_journals(m) || !move_reconcile(m) ||
-        !side_offsets(&m->source, m->source_parts, m->count, SIDE_START))
+        !(m->from_backup || side_offsets(&m->source, m->source_parts, m->count, SIDE_START)))
         return false;
     for (size_t i = 0; i < m->count; i++)
         if (m->lanes[i]->fresh && !m->lanes[i]->offset_map.begun)
@@ -421,10 +459,9 @@ static bool join_topics(struct move *m)
         if (there == 0)
             continue;
         if (there > t->from->count)
-            return side_fail(&m->target,
-                             "topic %s has %d partitions, not %d as in %s; delete the target topic, or "
-                             "exclude it with --topics",
-                             t->from->name, there, t->from->count, m->source.options.server);
+            return side_fail(
+                &m->target, "topic %s has %d partitions, not %d as in %s; delete the target topic, or %s",
+                t->from->name, there, t->from->count, m->source.options.server, move_alternative(m));
         t->to = side_topic(&m->target, slice_str(t->from->name));
         t->to->used = true;
         add_lanes(m, t);
@@ -457,13 +494,20 @@ static bool any_lacks_lanes(const struct move *m)
     return false;
 }
 
-bool move_add_topics(struct move *m)
+bool move_add_lanes(struct move *m)
 {
-    if (!choose_topics(m) || !join_topics(m))
+    if (!join_topics(m))
         return false;
     while (any_lacks_lanes(m))
         if (!create_missing(m) || !join_topics(m))
             return false;
+    return true;
+}
+
+bool move_add_topics(struct move *m)
+{
+    if (!choose_topics(m) || !move_add_lanes(m))
+        return false;
     for (size_t i = 0; i < m->topic_count; i++) {
         struct move_topic *t = m->topics[i];
 

@@ -70,6 +70,14 @@ static bool remove_header(struct slice *headers, struct buf *storage, const char
     return true;
 }
 
+bool moved_headers_are_task(struct slice headers)
+{
+    struct amqp_value v;
+
+    return amqp_table_find(headers, "task", &v) && amqp_table_find(headers, "id", &v) &&
+           amqp_table_find(headers, "lang", &v);
+}
+
 /* Strips the headers that vary, so that the hash is the same for every delivery and on both sides. */
 static void read_headers(struct moved_message *m, struct amqp_properties *p, bool of_stream,
                          struct buf *storage)
@@ -80,8 +88,7 @@ static void read_headers(struct moved_message *m, struct amqp_properties *p, boo
         m->offset = v.i;
     m->partitioned = of_stream && amqp_table_find(p->headers, "x-stream-partition", &v);
     m->has_cc = amqp_table_find(p->headers, "CC", &v) || amqp_table_find(p->headers, "BCC", &v);
-    m->task = !m->has_cc && !of_stream && amqp_table_find(p->headers, "task", &v) &&
-              amqp_table_find(p->headers, "id", &v) && amqp_table_find(p->headers, "lang", &v);
+    m->task = !m->has_cc && !of_stream && moved_headers_are_task(p->headers);
     if (amqp_table_find(p->headers, MOVED_ID_HEADER, &v))
         m->own_id = !read_id(&v, &m->id);
     if (amqp_table_find(p->headers, EXCHANGE_HEADER, &v) && v.type == 'S' && v.bytes.len <= UINT8_MAX) {

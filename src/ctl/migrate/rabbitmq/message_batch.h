@@ -50,6 +50,8 @@ struct moved_batch_request {
 bool moved_batch_read(struct moved_batch *p, struct amqp_link *l, const struct moved_batch_request *wish);
 void moved_batch_fini(struct moved_batch *p); /* leaves it empty and reusable */
 
+bool moved_headers_are_task(struct slice headers); /* see moved_message.task */
+
 /* Appends a mandatory publish to l's output. If `id` is NULL, no deduplication id is added. */
 void moved_message_put(const struct moved_message *m, struct amqp_link *l, const char *exchange,
                        struct slice key, const struct moved_message_id *id);

@@ -218,6 +218,16 @@ static bool same_limits(const json_t *a, const json_t *b)
     return json_object_size(a) == 0 ? json_object_size(b) == 0 : json_equal(a, b);
 }
 
+/* The tag monitoring takes back a full permission on "/". Forgetting the equal ones makes plan_grants set them. */
+static void restate_permissions(struct plan *p, const char *name)
+{
+    json_t *present = json_object_get(p->target.grants[PERMISSIONS], name), *item;
+    const char *key;
+
+    json_object_foreach (json_object_get(p->source.grants[PERMISSIONS], name), key, item)
+        json_object_del(present, key);
+}
+
 static void plan_account(struct plan *p, const char *name, const json_t *from, const json_t *to)
 {
     json_t *tags = translate_tags(p, name, from, to), *present = tags_of(to), *item, *value;
@@ -238,8 +248,26 @@ static void plan_account(struct plan *p, const char *name, const json_t *from, c
             json_array_append_new(json_object_get(item, "tags"), json_string(key));
         json_array_append_new(p->users, item);
     }
+    if (to != NULL && json_object_get(tags, "monitoring") != NULL && !has_tag(to, "monitoring"))
+        restate_permissions(p, name);
     json_decref(tags);
     json_decref(present);
+}
+
+/* The source allows all routing keys without a topic permission, so the rule that replaces it is deleted too. */
+static void plan_revocation(struct plan *p, int kind, const char *name, const json_t *grant)
+{
+    const char *vhost = text_of(grant, "vhost"), *exchange = text_of(grant, "exchange");
+
+    if (kind == PERMISSIONS) {
+        json_array_append_new(p->first_commands, json_pack("[ssss]", "permission", "clear", name, vhost));
+        return;
+    }
+    json_array_append_new(p->last_commands,
+                          json_pack("[sssss]", "permission", "clear-topic", name, vhost, exchange));
+    json_array_append_new(p->last_commands,
+                          json_pack("[ssssssssss]", "acl", "delete", "--deny", name, "default",
+                                    "routing-key:*", "on", exchange, "in", vhost));
 }
 
 /* With `only_adds`, the grants that the user has at the target stay as they are. */
@@ -256,11 +284,7 @@ static void plan_grants(struct plan *p, const char *name, bool is_new, bool only
                 json_array_append(p->grants[kind], item);
         json_object_foreach (present, key, item)
             if (!only_adds && json_object_get(wanted, key) == NULL)
-                json_array_append_new(p->last_commands,
-                                      json_pack("[s, s, s, s, s*]", "permission",
-                                                kind == PERMISSIONS ? "clear" : "clear-topic", name,
-                                                text_of(item, "vhost"),
-                                                kind == PERMISSIONS ? NULL : text_of(item, "exchange")));
+                plan_revocation(p, kind, name, item);
     }
 }
 
@@ -356,11 +380,13 @@ static bool run_commands(const struct plan *p, const json_t *commands)
     bool ok = true;
 
     for (size_t i = 0; ok && i < json_array_size(commands); i++) {
-        const char *words[6] = {NULL};
+        const char *words[11] = {NULL};
+        bool optional;
 
         for (size_t k = 0; k < ARRAY_LEN(words) - 1; k++)
             words[k] = json_string_value(json_array_get(json_array_get(commands, i), k));
-        ok = target_do(p->u->target, words, false);
+        optional = strcmp(words[0], "acl") == 0; /* a target below level 15 lacks that rule */
+        ok = target_do(p->u->target, words, optional) || optional;
     }
     return ok;
 }

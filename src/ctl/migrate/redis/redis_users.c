@@ -284,6 +284,7 @@ static bool copy_user(struct redis_users *u, enum pass pass, const char *name, j
     if (target_import_is(reply, "created") || target_import_is(reply, "updated"))
         access_report_count(report, "users", pass != CHECK_ONLY || report->dry_run);
     u->restricts_default |= follows && strcmp(name, "default") == 0 && !is_open(rules);
+    u->copies_password |= follows && strstr(rules, " #") != NULL;
     json_decref(reply);
     return true;
 }
@@ -371,6 +372,7 @@ bool redis_users_begin(struct redis_users *u)
 {
     struct transfer *t = u->transfer;
     const char *user = u->target->user;
+    bool at_risk;
 
     u->copied = json_object();
     if (!run_pass(u, CHECK_ONLY))
@@ -379,7 +381,10 @@ bool redis_users_begin(struct redis_users *u)
         return true;
     if (access_report_refuses(&t->access))
         return false;
-    if (u->restricts_default && (user == NULL || strcmp(user, "default") == 0)) {
+    /* The control socket always works, but the keys of a cluster go to the Redis ports of its leaders. */
+    at_risk =
+        (u->copies_password || u->target->server == NULL) && import_loses_access_to_passwords(u->target);
+    if (at_risk || (u->restricts_default && (user == NULL || strcmp(user, "default") == 0))) {
         if (!import_account_open(&t->account, u->target, t->peer.server))
             return false;
         u->target->user = t->account.name;

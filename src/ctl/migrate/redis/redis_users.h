@@ -11,7 +11,7 @@ struct redis_users {            /* zero-initialise and set the first three field
     struct transfer *transfer;  /* borrowed */
     struct ctl_options *target; /* borrowed; redis_users_begin may switch it to the import's account */
     bool from_cluster;
-    bool restricts_default;
+    bool restricts_default, copies_password;
     json_t *copied; /* owned; maps the users that follow the source to the rules that were last sent */
     uint64_t due_us;
 };

@@ -15,6 +15,7 @@ enum {
     ERRORS_MAX = 3, /* followed in a row */
 };
 
+#define SET_AGAIN "set the parameter again, with the password"
 #define PROGRAM "gomsgctl "
 #define EMPTY_DIRECTORY "start it with an empty data directory"
 
@@ -273,6 +274,8 @@ static bool follow(struct advice a)
     if (contains(a.message, "was rolled back") && situation.rolled_back_ns == 0 &&
         situation.production->lost_count + situation.other->lost_count < 2)
         world_fail("%s reports a rollback that did not happen: %s", a.machine->name, a.message);
+    if (contains(a.message, SET_AGAIN))
+        return a.site == situation.production && applications_define_shovel();
     for (const struct rule *rule = rules; rule < rules + ARRAY_LEN(rules); rule++)
         if (find_command(rule, &a) && rule->apply(&a))
             return true;
@@ -291,7 +294,7 @@ static bool is_problem(const struct site *s, const json_t *row)
     if (contains(finding, "if the other cluster is lost") && situation.other->state == SITE_UNREACHABLE)
         return false;
     return strcmp(level, "bad") == 0 || strcmp(level, "warn") == 0 ||
-           contains(json_text(row, "notes"), PROGRAM);
+           contains(json_text(row, "notes"), PROGRAM) || contains(json_text(row, "notes"), SET_AGAIN);
 }
 
 /* Appends the problems that the query shows. Returns true once it has followed some advice. */

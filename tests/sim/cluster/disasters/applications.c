@@ -42,6 +42,15 @@ static void add_workload(struct application *a)
 
 /* ---- the shovel ---- */
 
+bool applications_define_shovel(void)
+{
+    return operator_run(situation.production,
+                        "definitions import {\"parameters\":[{\"vhost\":\"/\",\"component\":\"shovel\","
+                        "\"name\":\"orders\",\"value\":{\"src-uri\":\"amqp://rig:rig@10.0.0.14?heartbeat=1\","
+                        "\"src-queue\":\"orders\",\"dest-uri\":\"amqp://\",\"dest-queue\":\"orders\","
+                        "\"reconnect-delay\":1}}]}");
+}
+
 static void add_shovel(void)
 {
     machine_init(&broker, BROKER_HOST, "");
@@ -52,11 +61,7 @@ static void add_shovel(void)
     CHECK(amqp_declare(orders->w->publisher, orders->name, true) &&
           amqp_confirm_select(orders->w->publisher));
     queue_create(orders->name, ACK_SYNCED, "");
-    SETUP(operator_run(situation.production,
-                       "definitions import {\"parameters\":[{\"vhost\":\"/\",\"component\":\"shovel\","
-                       "\"name\":\"orders\",\"value\":{\"src-uri\":\"amqp://rig:rig@10.0.0.14?heartbeat=1\","
-                       "\"src-queue\":\"orders\",\"dest-uri\":\"amqp://\",\"dest-queue\":\"orders\","
-                       "\"reconnect-delay\":1}}]}"));
+    SETUP(applications_define_shovel());
 }
 
 void applications_place_order(void)

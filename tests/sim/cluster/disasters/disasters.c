@@ -314,13 +314,41 @@ static void interrupt_switchover(void)
     site_destroy(situation.other);
 }
 
+static bool reports_divergence(struct site *s)
+{
+    json_t *rows = node_ask(site_survivor(s), "GOMSG link list");
+    bool diverged = strcmp(json_text(json_array_get(rows, 0), "state"), "diverged") == 0;
+
+    json_decref(rows);
+    return diverged;
+}
+
+static void check_refuses_writes(struct site *s)
+{
+    enum { PROBE_MS = 1000 };
+
+    FOR_MACHINES (m, s) {
+        char *reply = resp_verb_or_error(m->name, "INCRBYFLOAT replaced 1", PROBE_MS, NULL);
+        char *created = resp_verb_or_error(m->name, "GOMSG vhost add replaced", PROBE_MS, NULL);
+
+        if (reply != NULL || created != NULL)
+            world_fail("%s acknowledges a write after it has learned of the promotion", m->name);
+    }
+}
+
 static void promote_by_mistake(void)
 {
+    bool learned;
+
+    applications_stop(); /* they treat a standby's refusals as violations */
     SETUP(node_command(site_survivor(situation.other), "GOMSG link promote dr --force"));
     pause_up_to(2000);
     applications_place_order();
+    learned = reports_divergence(situation.production);
     if (one_in(2))
         restart(situation.production);
+    if (learned)
+        check_refuses_writes(situation.production);
 }
 
 /* ---- the run ---- */

@@ -72,6 +72,7 @@ void site_take_inventory(struct site *s);
 /* All writes have the level world.kv_ack. The shovel takes orders from a third broker. */
 void applications_init(bool with_shovel);
 /* Creates what production lacks, and starts the writers. */
+bool applications_define_shovel(void);
 void applications_start(void);
 void applications_stop(void);
 /* Publishes to the third broker, if there is one. */

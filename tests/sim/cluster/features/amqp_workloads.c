@@ -72,6 +72,37 @@ bool dead_letters_verify(struct workload *w)
            queue_read("overflowed", "", &queues) && view_is_complete(&queues);
 }
 
+/* ---- unrouted-letters: each rejected message waits for an exchange that is declared at the end ---- */
+
+void unrouted_letters_setup(struct workload *w)
+{
+    w->items.level = feature_draw_level();
+    queue_create("found", feature_draw_level(), "");
+    queue_create("unrouted", w->items.level, "x-dead-letter-exchange=late");
+}
+
+bool unrouted_letters_step(struct workload *w)
+{
+    unsigned n = items_begin(&w->items);
+    struct amqp_event e;
+
+    if (!items_end(&w->items, queue_write(w, "", "unrouted", "", n)))
+        return false;
+    if (n % 2 == 0 && queue_receive(w, "unrouted", &e))
+        amqp_reject(w->consumer, e.tag);
+    return true;
+}
+
+bool unrouted_letters_verify(struct workload *w)
+{
+    struct view queues = {.items = &w->items, .name = "the source or the target"};
+
+    if (!exchange_create("late", "fanout", "", "found"))
+        return feature_pending("the dead-letter exchange cannot be declared");
+    return queue_read("found", "", &queues) && queue_read("unrouted", "", &queues) &&
+           view_is_complete(&queues);
+}
+
 /* ---- delays: each message arrives once ---- */
 
 void delays_setup(struct workload *w)

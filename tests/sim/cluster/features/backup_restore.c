@@ -7,6 +7,7 @@
 #include "cluster/operator.h"
 #include "cluster/world.h"
 #include "ctl/backup.h"
+#include "ctl/backup_bucket.h"
 #include "feature.h"
 #include "small_topics.h"
 
@@ -20,10 +21,16 @@ bool backup_write(char *path)
     int code;
 
     snprintf(server, sizeof(server), "10.0.0.%u:6379", 1 + (unsigned)sched_below(world.machines));
-    code = backup_main(&(struct ctl_options){.server = server, .user = "rig", .timeout_ms = 3000}, 1,
-                       (char *[]){path});
+    code =
+        backup_main(&(struct ctl_options){.server = server, .user = "rig", .timeout_ms = 3000},
+                    backup_is_in_bucket(path) ? 3 : 1, (char *[]){path, (char[]){"--keep"}, (char[]){"1"}});
     sched_note("a backup through %s ends with code %d", server, code);
     return code == EXIT_DONE;
+}
+
+bool backup_verify_at(char *path)
+{
+    return backup_verify_main(&(struct ctl_options){0}, 1, (char *[]){path}) == EXIT_DONE;
 }
 
 static bool take_backup(void)
@@ -46,8 +53,11 @@ static void *update_backup(void *arg)
 
 void backups_start(void)
 {
-    if (!take_backup())
-        world_fail("the backup of a healthy cluster fails");
+    enum { TRIES_WITH_BUCKET = 20 }; /* which is already unreliable */
+
+    for (unsigned tries = 1; !take_backup(); tries++)
+        if (!world_has_bucket() || tries == TRIES_WITH_BUCKET)
+            world_fail("the backup of a healthy cluster fails");
     CHECK(pthread_create(&thread, NULL, update_backup, NULL) == 0);
 }
 

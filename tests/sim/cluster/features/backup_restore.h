@@ -4,8 +4,9 @@
 
 #include "cluster/world.h"
 
-/* `gomsgctl backup` and `gomsgctl restore`. */
+/* `gomsgctl backup`, `backup verify` and `restore`. A bucket keeps one backup, like a directory. */
 bool backup_write(char *path);
+bool backup_verify_at(char *path);
 void backup_restore_to(const char *path, struct machine *m);
 
 /* Takes a backup, and starts a thread that updates it until the faults are over. */

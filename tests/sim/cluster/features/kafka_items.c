@@ -118,7 +118,7 @@ bool topic_scan(struct workload *w, const char *topic, unsigned partition, kafka
     enum { BYTES = 900 << 10, READ_COMMITTED = 1 };
     struct reader r;
     int64_t offset = 0;
-    int wait_ms = feature_is_selected("tiered") ? FEATURE_TIMEOUT_MS / 2 : 0, error;
+    int wait_ms = world_has_bucket() ? FEATURE_TIMEOUT_MS / 2 : 0, error;
 
     if (!topic_start(w, topic, partition, &offset))
         return false;

@@ -1,8 +1,5 @@
 /* tiered: writes a topic, rereads its old records during the faults, and causes outages of the bucket. The topics of
  * the other workloads are tiered too (topic_create). */
-#include <sys/stat.h>
-
-#include "base/fileio.h"
 #include "feature.h"
 
 enum {
@@ -18,7 +15,7 @@ static const struct kafka_api fetch = {1, 4, "iiiib1s1iqi", "iisii", KAFKA_RETRY
 
 void tiered_setup(struct workload *w)
 {
-    CHECK(file_remove_tree(WORLD_BUCKET) == 0 && mkdir(WORLD_BUCKET, 0700) == 0);
+    world_make_bucket();
     w->items.level = feature_draw_level();
     topic_create(w, "history", 1, w->items.level, NULL);
 }
