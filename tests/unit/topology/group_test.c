@@ -155,12 +155,24 @@ static bool is_member(unsigned i)
     return group(i).phase == TOPOLOGY_MEMBER;
 }
 
+static bool has_applied_registration(unsigned at, unsigned of)
+{
+    const struct topo_node *n = topo_node_find(topology_pin(nodes[at].topology), topology_node_id(nodes[of].topology));
+    bool yes = n != NULL && n->endpoints[TOPO_BUS].port != 0;
+
+    topology_unpin(nodes[at].topology);
+    return yes;
+}
+
+/* A node is a member before the others have applied its registration. */
 static void form(void)
 {
     for (unsigned i = 0; i < NODES; i++)
         node_open(i);
     for (unsigned i = 0; i < NODES; i++)
         eventually(is_member(i));
+    for (unsigned i = 0; i < NODES * NODES; i++)
+        eventually(has_applied_registration(i / NODES, i % NODES));
 }
 
 static int declare(unsigned i, const char *name, uint64_t *ret_id)
@@ -942,25 +954,32 @@ Test(group, a_disk_from_before_the_founding_waits_for_who_may_know_it, .init = s
 struct forged {
     struct topology_store *t;
     struct bus_peer from;
-    struct buf message;
+    struct raft_message vote;
+    bool raised_term;
 };
 
+/* One turn of the control worker, so that no real election comes in between. */
 static void hand_in(struct worker *w, void *arg)
 {
     struct forged *f = arg;
+    uint64_t term = raft_current_term(f->t->raft);
+    struct buf message = {0};
 
     (void)w;
-    host_handle_raft(f->t, &f->from, NULL, buf_slice(&f->message));
+    f->vote.term = term + 1;
+    f->vote.index_term = term;
+    raft_encode(&f->vote, &message);
+    host_handle_raft(f->t, &f->from, NULL, buf_slice(&message));
+    f->raised_term = raft_current_term(f->t->raft) > term;
+    buf_fini(&message);
 }
 
 /* The bus refuses it, too, but only when it has looked again. */
 Test(group, an_old_copy_of_a_disk_has_no_say_in_a_moment_either, .init = setup, .fini = teardown)
 {
-    struct raft_message vote = {.type = RAFT_MSG_VOTE, .transfer = true, .index = 1000};
-    struct forged f = {.from = {.address = "a copy"}};
+    struct forged f = {.from = {.address = "a copy"}, .vote = {.type = RAFT_MSG_VOTE, .transfer = true, .index = 1000}};
     struct identity id;
     unsigned l, copied;
-    uint64_t term;
     int err;
 
     form();
@@ -969,20 +988,15 @@ Test(group, an_old_copy_of_a_disk_has_no_say_in_a_moment_either, .init = setup, 
     cr_assert_eq(identity_load(nodes[copied].dir, &id), 0);
     f.t = nodes[(l + 2) % NODES].topology;
     memcpy(f.from.uuid, id.node_uuid, 16);
-    term = topology_term(f.t);
-    vote.from.id = id.node_id;
-    vote.to.id = topology_node_id(f.t);
-    memcpy(vote.from.uuid, id.node_uuid, 16);
-    memcpy(vote.to.uuid, f.t->identity.node_uuid, 16);
-    vote.term = term + 1;
-    vote.index_term = term;
-    raft_encode(&vote, &f.message);
+    f.vote.from.id = id.node_id;
+    f.vote.to.id = topology_node_id(f.t);
+    memcpy(f.vote.from.uuid, id.node_uuid, 16);
+    memcpy(f.vote.to.uuid, f.t->identity.node_uuid, 16);
     worker_run(workers_extra(nodes[(l + 2) % NODES].workers, 0), hand_in, &f);
-    cr_assert_eq(topology_term(f.t), term);
+    cr_assert_not(f.raised_term);
     f.from.node_epoch = id.epoch;
     worker_run(workers_extra(nodes[(l + 2) % NODES].workers, 0), hand_in, &f);
-    eventually(topology_term(f.t) > term); /* from the disk as it is, it counts */
-    buf_fini(&f.message);
+    cr_assert(f.raised_term, "from the disk as it is, it counts");
 
     do { /* that vote began an election */
         struct buf join = {0};
