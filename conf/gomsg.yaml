@@ -86,8 +86,10 @@ resp:
   cluster_databases: 1
   # How a cluster serves Redis keys: cluster (sharded, as Redis Cluster), primary (one node leads
   # all keys, as Redis with Sentinel) or auto (the mode of the existing data; cluster for new data).
-  # Reloadable, the same on all nodes mode: auto Adapt CLUSTER NODES for Redisson, so that it keeps
-  # its sharded subscriptions when leaders change; auto: yes
+  # Reloadable, the same on all nodes
+  mode: auto
+  # Adapt CLUSTER NODES for Redisson, so that it keeps its sharded subscriptions when leaders
+  # change; auto: yes
   redisson_workarounds: auto
   # CPU time that a search query without TIMEOUT may use on one node; 0: the maximum
   search_timeout: 500ms
@@ -95,6 +97,9 @@ resp:
   search_dialect: 1
   # Allow the DEBUG command: no, local (local clients only), yes
   enable_debug_command: local
+  # Whether a replica in primary mode relays a client that writes to the primary; false: it answers
+  # READONLY, as Redis does. Reloadable
+  forward_writes: true
   # Listen addresses on which connections are relayed to the primary; empty: disabled
   forward_listen: []
   # Listen addresses on which TLS connections are relayed to the primary; empty: disabled
@@ -301,6 +306,10 @@ kv:
   # Keys that count against kv.maxmemory; leader: keys of the partitions that this node leads, as in
   # Redis Cluster; node: keys of all its replicas; auto: leader. Reloadable
   maxmemory_scope: auto
+  # Memory limit, eviction policy, ack level and bound users of single databases, separated by
+  # semicolons, for example: 1 maxmemory=1GiB maxmemory_policy=allkeys-lru ack=leader user=cache.
+  # Reloadable, the same on all nodes
+  databases: ''
   # Memory limit for keys, replicas included, above which keys are evicted or writes are refused; 0:
   # limited only by node.engine_reserve. Reloadable
   memory_budget: 0

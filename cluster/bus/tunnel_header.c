@@ -4,11 +4,12 @@
 
 #include "base/err.h"
 
-enum { FLAG_LOCAL = 1, FLAG_TLS = 2 };
+enum { FLAG_LOCAL = 1, FLAG_TLS = 2, FLAG_SESSION = 4 };
 
 void tunnel_header_put(struct buf *out, const struct conn_origin *origin)
 {
-    buf_put_u8(out, (origin->is_local ? FLAG_LOCAL : 0) | (origin->is_tls ? FLAG_TLS : 0));
+    buf_put_u8(out, (origin->is_local ? FLAG_LOCAL : 0) | (origin->is_tls ? FLAG_TLS : 0) |
+                        (origin->has_session ? FLAG_SESSION : 0));
     buf_put(out, origin->ip, sizeof(origin->ip));
     buf_put_lslice(out, slice_str(origin->peer));
     buf_put_lslice(out, slice_str(origin->local));
@@ -33,9 +34,10 @@ int tunnel_header_get(struct slice header, struct conn_origin *ret)
     uint8_t flags = reader_u8(&r);
     const uint8_t *ip = reader_take(&r, sizeof(ret->ip));
 
-    if (ip == NULL || (flags & ~(FLAG_LOCAL | FLAG_TLS)) != 0)
+    if (ip == NULL || (flags & ~(FLAG_LOCAL | FLAG_TLS | FLAG_SESSION)) != 0)
         return ERR_MALFORMED;
     *ret = (struct conn_origin){.is_local = (flags & FLAG_LOCAL) != 0, .is_tls = (flags & FLAG_TLS) != 0};
+    ret->has_session = (flags & FLAG_SESSION) != 0;
     memcpy(ret->ip, ip, sizeof(ret->ip));
     if (!get_text(&r, ret->peer, sizeof(ret->peer)) || !get_text(&r, ret->local, sizeof(ret->local)) ||
         !get_text(&r, ret->certificate, sizeof(ret->certificate)) || reader_left(&r) != 0)

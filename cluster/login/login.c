@@ -261,7 +261,7 @@ static const struct listener_policy *policy_of(const struct logins *all, const s
     const struct conn_origin *origin = conn_get_origin(c);
 
     if (origin != NULL && origin->node_id != 0)
-        return &all->policies.relayed[origin->is_tls];
+        return origin->has_session ? &origin->policy : &all->policies.relayed[origin->is_tls];
     return conn_listener_policy(c) != NULL ? conn_listener_policy(c) : &none;
 }
 
@@ -574,6 +574,39 @@ bool login_as_scoped(struct login *l, struct slice principal)
     memcpy(found.user, name.data, name.len);
     buf_put_slice(&found.scoped, principal);
     return complete(l, &c, &found, NULL) == LOGIN_OK;
+}
+
+/* ---- moving to another node ---- */
+
+/* u8 verified | lslice user | lslice scoped principal | be64 expiry | be64 digest of the credentials */
+void login_encode(const struct login *l, struct buf *out)
+{
+    buf_put_u8(out, l->state == LOGIN_VERIFIED);
+    buf_put_lslice(out, l->user);
+    buf_put_lslice(out, buf_slice(&l->scoped));
+    buf_put_be64(out, (uint64_t)l->expires_ms);
+    buf_put_be64(out, credentials_of(l));
+}
+
+bool login_resume(struct login *l, struct reader *r)
+{
+    bool is_verified = reader_u8(r) != 0;
+    struct slice user = reader_lslice(r), scoped = reader_lslice(r);
+    struct login_result found = {.state = LOGIN_VERIFIED, .expires_ms = (int64_t)reader_be64(r)};
+    uint64_t credentials = reader_be64(r);
+
+    if (r->bad || !is_verified)
+        return !r->bad;
+    if (user.len == 0 || user.len > LOGIN_USER_MAX)
+        return false;
+    memcpy(found.user, user.data, user.len);
+    buf_put_slice(&found.scoped, scoped);
+    admit(l, &found);
+    buf_fini(&found.scoped);
+    if (found.why != NULL || l->credentials != credentials)
+        return false;
+    login_recheck(l);
+    return !l->ended;
 }
 
 /* ---- SASL ---- */

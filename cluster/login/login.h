@@ -170,4 +170,9 @@ enum login_verdict login_sasl(struct login *l, enum sasl_mechanism m, struct sli
  * user. */
 bool login_by_certificate(struct login *l);
 
+/* For a session that another node continues. That node keeps a verified login, unless the user has changed
+ * meanwhile; then it returns false. It decides itself whether to admit a client without one. */
+void login_encode(const struct login *l, struct buf *out);
+bool login_resume(struct login *l, struct reader *r);
+
 #endif

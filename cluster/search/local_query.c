@@ -13,6 +13,7 @@
 #include "partition/pause.h"
 #include "partition/purpose.h"
 #include "partition/standby.h"
+#include "config/database_settings.h"
 #include "search/execute.h"
 
 enum { INFO_WAIT_MS = 100, COMMIT_POLL_MS = 100, DELETE_ROOM = 4096 };
@@ -186,7 +187,7 @@ static void leave(struct search_source *s)
 
 static bool waits_for_reads(const struct local_query *q)
 {
-    return CONFIG_GET(q->service->o.config, kv_ack) >= CONFIG_ACK_QUORUM &&
+    return config_ack_of(q->service->o.config, 0) >= CONFIG_ACK_QUORUM &&
            !partitions_are_standby(q->service->o.partitions);
 }
 
@@ -334,7 +335,7 @@ static void await_commit(struct bg_job *job)
 {
     struct local_query *q = CONTAINER_OF(job, struct local_query, job);
     const struct config *config = q->service->o.config;
-    bool synced = CONFIG_GET(config, kv_ack) == CONFIG_ACK_SYNCED;
+    bool synced = config_ack_of(config, 0) == CONFIG_ACK_SYNCED;
     bool waits = waits_for_reads(q) || (q->task->kind == SEARCH_TASK_DELETE &&
                                         CONFIG_GET(config, log_fsync) == CONFIG_FSYNC_ALWAYS);
 

@@ -345,9 +345,13 @@ static inline bool topo_option_acks_synced(const struct topology *v, const char 
         return if_auto && !topo_config_is(v, "log.fsync", "never");
     return topo_config_is(v, name, "synced");
 }
+/* For any database. */
 static inline bool topo_kv_acks_synced(const struct topology *v)
 {
-    return topo_option_acks_synced(v, "kv.ack", !topo_config_is(v, "kv.persistence", "none"));
+    struct slice databases = topo_config(v, "kv.databases"), synced = SLICE_LIT(" ack=synced");
+
+    return topo_option_acks_synced(v, "kv.ack", !topo_config_is(v, "kv.persistence", "none")) ||
+           (databases.len != 0 && memmem(databases.data, databases.len, synced.data, synced.len) != NULL);
 }
 static inline bool topo_logs_ack_synced(const struct topology *v)
 {

@@ -770,3 +770,15 @@ void tracking_set_max(struct resp_front *f, uint64_t max)
     __atomic_store_n(&f->tracking->max, max, __ATOMIC_RELAXED);
     evict_excess(f->tracking);
 }
+
+void tracking_invalidate_session(struct session *s)
+{
+    struct reply r;
+
+    if (s->track == NULL || s->track->redirect != 0 || s->proto != 3)
+        return;
+    r = session_reply(s);
+    reply_push(&r, 2);
+    reply_bulk_str(&r, "invalidate");
+    reply_null(&r);
+}

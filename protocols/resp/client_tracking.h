@@ -87,6 +87,8 @@ void tracking_batch_end(struct resp_front *f, struct tracking_batch *b);
  * command but is not part of it. */
 struct tracking_batch *tracking_batch_swap(struct tracking_batch *b);
 
+/* Tells one session at once to drop its whole cache. No-op if tracking is off or redirected. */
+void tracking_invalidate_session(struct session *s);
 /* Databases were emptied by a command. Any worker. */
 void tracking_flushed(struct resp_front *f);
 

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "io/conn_relay.h"
 #include "metrics/metrics.h"
 #include "partition/standby.h"
 #include "protocols/resp/primary/primary.h"
@@ -82,13 +83,46 @@ bool cluster_await_opening(struct exec *x)
 
 /* ---- addresses ---- */
 
+uint32_t session_node(const struct session *s)
+{
+    return s->is_handed_over ? conn_get_origin(s->c)->node_id : topology_node_id(s->w->front->o.topology);
+}
+
+const char *database_ports_setting(uint32_t node, char name[DATABASE_PORTS_SETTING_MAX])
+{
+    snprintf(name, DATABASE_PORTS_SETTING_MAX, "database_ports.%u", node);
+    return name;
+}
+
+/* At a port with another binding, the client would use another database. False: the node has no such port. */
+static bool use_port_with_same_binding(const struct session *s, uint32_t node, uint16_t *port)
+{
+    char name[DATABASE_PORTS_SETTING_MAX];
+    struct slice ports = topo_config(topology_view(s->w->front->o.topology), database_ports_setting(node, name));
+    uint16_t binding = listener_policy_binding(s->login.policy);
+
+    if (s->ctl || s->sentinel_port || ports.len == 0)
+        return binding == 0 || s->ctl || s->sentinel_port;
+    while (ports.len != 0) {
+        struct slice item = slice_cut(&ports, ' ');
+        int64_t its_binding, is_tls, its_port;
+
+        if (slice_to_i64(slice_cut(&item, ':'), &its_binding) && slice_to_i64(slice_cut(&item, ':'), &is_tls) &&
+            slice_to_i64(item, &its_port) && its_binding == binding && is_tls == conn_is_tls(s->c)) {
+            *port = its_port != 0 ? (uint16_t)its_port : *port;
+            return true;
+        }
+    }
+    return false;
+}
+
 bool cluster_node_address(struct session *s, const struct topo_node *n, char *host, size_t size,
                           uint16_t *ret_port)
 {
     const struct resp_front *f = s->w->front;
     bool tls = conn_is_tls(s->c);
 
-    if (n->id == topology_node_id(f->o.topology) &&
+    if (n->id == session_node(s) &&
         (f->o.config == NULL || (f->o.config->resp_advertise[0] == '\0' && (!tls || f->o.config->resp_tls_advertise[0] == '\0')))) {
         struct address local;
         char text[160];
@@ -102,7 +136,8 @@ bool cluster_node_address(struct session *s, const struct topo_node *n, char *ho
             return true;
         }
     }
-    return topo_node_address(n, tls ? TOPO_RESP_TLS : TOPO_RESP, host, size, ret_port);
+    return topo_node_address(n, tls ? TOPO_RESP_TLS : TOPO_RESP, host, size, ret_port) &&
+           use_port_with_same_binding(s, n->id, ret_port);
 }
 
 /* ---- waiting for a partition that is being opened ---- */
@@ -136,6 +171,14 @@ bool cluster_retry_later(struct exec *x)
         conn_pause_input(s->c);
     io_timer_start(x->w->worker, &r->timer, RETRY_MS, 0);
     x->outcome = EXEC_PARKED;
+    return true;
+}
+
+bool cluster_retry_soon(struct exec *x)
+{
+    if (!cluster_retry_later(x))
+        return false;
+    io_timer_start(x->w->worker, &x->s->retry->timer, APPLY_RETRY_MS, 0);
     return true;
 }
 
@@ -202,7 +245,7 @@ static void write_moved(struct exec *x, const struct topology *v, uint32_t slot,
         return;
     }
     reply_errorf(&x->r, "MOVED %u %s:%u", slot, host, port);
-    if (!x->s->ctl && !x->s->replica_port) /* cluster clients also send scripts and writes to replicas */
+    if (!x->s->ctl && !x->s->replica_port && !primary_mode(x->w->front)) /* cluster clients also send scripts and writes to replicas */
         ignored_redirects_note(x->s);
 }
 

@@ -63,6 +63,7 @@ bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too);
 
 /* The command is run again in a moment; false: it has waited long enough. Nothing of it was done yet. */
 bool cluster_retry_later(struct exec *x);
+bool cluster_retry_soon(struct exec *x); /* the same with the shortest delay */
 /* Parks the command until `ms` after its first try. False: that time has passed. */
 bool cluster_delay(struct exec *x, uint32_t ms);
 /* Parks a read until a replica has applied up to `end`, for a few milliseconds at most. False: run it now. */
@@ -75,6 +76,12 @@ static inline bool cluster_node_is_up(const struct topo_node *n)
 {
     return n->state == TOPO_NODE_ACTIVE || n->state == TOPO_NODE_DRAINING;
 }
+/* The node that the client has connected to. */
+uint32_t session_node(const struct session *s);
+/* The topology setting of a node with listeners that are bound to databases: "BINDING:TLS:PORT ..." for each Redis
+ * listener. BINDING is as session.binding, and port 0 stands for the advertised one. */
+enum { DATABASE_PORTS_SETTING_MAX = 32 };
+const char *database_ports_setting(uint32_t node, char name[DATABASE_PORTS_SETTING_MAX]);
 /* Where a node is told to be: what it advertises, of ourselves else the address the client reached. False:
  * that node has no RESP listener. */
 bool cluster_node_address(struct session *s, const struct topo_node *n, char *host, size_t size, uint16_t *ret_port);

@@ -1,7 +1,7 @@
 /* CLUSTER, ASKING, READONLY, READWRITE: https://redis.io/commands/?group=cluster
  *
- * Read from the topology, never from gossip. Every node is a master, and may be one master's replica at another
- * address (replica_address.h). What an administrator
+ * Read from the topology, never from gossip. In cluster mode every node is a master, and may be one master's replica
+ * at another address (replica_address.h). Primary mode is one shard. What an administrator
  * does there by hand (ADDSLOTS, SETSLOT, MEET ...) is the controller's work here: such commands are refused with
  * the name of the command to use. */
 #include <openssl/evp.h>
@@ -12,12 +12,21 @@
 #include "cluster/topology/slot_map.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/redisson.h"
 #include "protocols/resp/replica_address.h"
 
+/* StackExchange.Redis becomes a cluster client if CLUSTER NODES succeeds, and then refuses other databases and
+ * commands with several slots. Its older versions tell their name only in the default client name. */
+static bool detects_cluster(const struct session *s)
+{
+    return (s->lib_name != NULL && strstr(s->lib_name, "SE.Redis") != NULL) ||
+           (s->name != NULL && strstr(s->name, "SE.Redis") != NULL);
+}
+
 static bool is_on(struct exec *x)
 {
-    if (cluster_has_slots(x->w->front))
+    if (cluster_has_slots(x->w->front) || (cluster_on(x->w->front) && !detects_cluster(x->s)))
         return true;
     reply_error(&x->r, "ERR This instance has cluster support disabled");
     return false;
@@ -41,6 +50,7 @@ static const struct topology *map_of(struct exec *x)
         reply_err(&x->r, ERR_NO_LEASE);
         return NULL;
     }
+    x->s->is_cluster_client |= v != NULL;
     return v;
 }
 
@@ -55,7 +65,7 @@ void cmd_readonly(struct exec *x)
 {
     if (!is_on(x))
         return;
-    x->s->readonly = true;
+    x->s->readonly = x->s->is_cluster_client = true;
     reply_ok(&x->r);
 }
 
@@ -105,6 +115,7 @@ struct members {
     const struct topology *v;
     struct member *list; /* owned */
     size_t count, cap;
+    bool lists_self; /* the client's node is listed even if it cannot serve reads */
 };
 
 static void add_member(struct members *all, const struct topo_node *n, uint32_t master)
@@ -117,9 +128,22 @@ static void add_member(struct members *all, const struct topo_node *n, uint32_t 
     }
     m = &all->list[all->count++];
     *m = (struct member){.node = n, .master = master};
-    redis_id(all->v, n->id, master == 0 ? ID_MASTER : ID_REPLICA, m->id);
+    redis_id(all->v, n->id, master == 0 || primary_mode(all->s->w->front) ? ID_MASTER : ID_REPLICA, m->id);
     if (!(master == 0 ? cluster_node_address : replica_node_address)(all->s, n, m->host, sizeof(m->host), &m->port))
         m->host[0] = '\0';
+}
+
+/* A replica outside the ISR may be loading or far behind. */
+static void add_primary_mode_node(struct members *all, const struct topo_node *n)
+{
+    const struct topo_partition *p = topo_partition_at(all->v, PRIMARY_PARTITION);
+
+    if (p == NULL || p->leader == 0)
+        return;
+    if (p->leader == n->id)
+        add_member(all, n, 0);
+    else if ((cluster_node_is_up(n) && topo_is_insync(p, n->id)) || (all->lists_self && n->id == session_node(all->s)))
+        add_member(all, n, p->leader);
 }
 
 static bool add_node(const struct topo_node *n, void *arg)
@@ -127,15 +151,19 @@ static bool add_node(const struct topo_node *n, void *arg)
     struct members *all = arg;
     uint32_t master = replica_master_of(all->v, n);
 
+    if (primary_mode(all->s->w->front)) {
+        add_primary_mode_node(all, n);
+        return true;
+    }
     add_member(all, n, 0);
     if (master != 0)
         add_member(all, n, master);
     return true;
 }
 
-static struct members members_of(struct session *s, const struct topology *v)
+static struct members members_of(const struct exec *x, const struct topology *v)
 {
-    struct members all = {.s = s, .v = v};
+    struct members all = {.s = x->s, .v = v, .lists_self = x->cmd->id == COMMAND_CLUSTER_NODES};
 
     topo_each_node(v, add_node, &all);
     return all;
@@ -178,8 +206,15 @@ static uint32_t leader_of_slot(const struct topology *v, uint32_t slot)
 }
 
 /* The next range with a leader from slot *at on; false: no more. */
-static bool next_range(const struct topology *v, uint32_t *at, struct range *ret)
+static bool next_range(const struct members *all, uint32_t *at, struct range *ret)
 {
+    const struct topology *v = all->v;
+
+    if (primary_mode(all->s->w->front)) {
+        *ret = (struct range){.leader = *at == 0 ? primary_node(all->s->w->front) : 0, .last = SLOT_COUNT - 1};
+        *at = SLOT_COUNT;
+        return ret->leader != 0;
+    }
     while (*at < SLOT_COUNT && leader_of_slot(v, *at) == 0)
         *at = topo_slot_run_end(v, *at);
     if (*at == SLOT_COUNT)
@@ -214,9 +249,9 @@ void cmd_cluster_slots(struct exec *x)
 
     if (v == NULL)
         return;
-    all = members_of(x->s, v);
+    all = members_of(x, v);
     at_reply = reply_deferred_begin(&x->r);
-    for (uint32_t at = 0; next_range(v, &at, &r); count++) {
+    for (uint32_t at = 0; next_range(&all, &at, &r); count++) {
         size_t at_entry = reply_deferred_begin(&x->r);
 
         reply_int(&x->r, r.first);
@@ -258,12 +293,12 @@ static void shards_node(struct exec *x, const struct member *m)
     reply_bulk_str(&x->r, cluster_node_is_up(m->node) ? "online" : "fail");
 }
 
-static size_t count_ranges(const struct topology *v, uint32_t leader)
+static size_t count_ranges(const struct members *all, uint32_t leader)
 {
     size_t n = 0;
     struct range r;
 
-    for (uint32_t at = 0; next_range(v, &at, &r);)
+    for (uint32_t at = 0; next_range(all, &at, &r);)
         n += r.leader == leader;
     return n;
 }
@@ -276,10 +311,10 @@ void cmd_cluster_shards(struct exec *x)
 
     if (v == NULL)
         return;
-    all = members_of(x->s, v);
+    all = members_of(x, v);
     at_reply = reply_deferred_begin(&x->r);
     EACH_MEMBER(m, &all) {
-        size_t ranges = m->master == 0 ? count_ranges(v, m->node->id) : 0, at_nodes;
+        size_t ranges = m->master == 0 ? count_ranges(&all, m->node->id) : 0, at_nodes;
         struct range r;
 
         if (ranges == 0)
@@ -287,7 +322,7 @@ void cmd_cluster_shards(struct exec *x)
         reply_map(&x->r, 2);
         reply_bulk_str(&x->r, "slots");
         reply_array(&x->r, 2 * ranges);
-        for (uint32_t at = 0; next_range(v, &at, &r);) {
+        for (uint32_t at = 0; next_range(&all, &at, &r);) {
             if (r.leader == m->node->id) {
                 reply_int(&x->r, r.first);
                 reply_int(&x->r, r.last);
@@ -346,17 +381,21 @@ static void node_line(struct exec *x, const struct topology *v, const struct mem
 {
     const struct topo_node *n = m->node;
     char master_id[NODE_ID_LEN + 1] = "-";
-    bool is_local = n->id == topology_node_id(x->w->front->o.topology), is_up = is_local || cluster_node_is_up(n);
+    bool is_local = n->id == session_node(x->s), is_up = is_local || cluster_node_is_up(n);
+    bool has_slots = cluster_has_slots(x->w->front);
 
     if (m->master != 0)
         redis_id(v, m->master, ID_MASTER, master_id);
     buf_printf(b, "%s %s:%u@%u", m->id, host_text(m), m->port, n->endpoints[TOPO_BUS].port);
-    redisson_append_alias(x->s, v, n->id, m->host, b);
-    buf_printf(b, " %s%s%s %s 0 0 %d %s", is_local && (m->master != 0) == at_replica_address(x->s) ? "myself," : "",
+    if (has_slots)
+        redisson_append_alias(x->s, v, n->id, m->host, b);
+    buf_printf(b, " %s%s%s %s 0 0 %d %s", is_local && (!has_slots || (m->master != 0) == at_replica_address(x->s)) ? "myself," : "",
                m->master != 0 ? "slave" : "master", is_up ? "" : ",fail", master_id,
                epoch_of(v, m->master != 0 ? m->master : n->id), is_up ? "connected" : "disconnected");
-    if (m->master == 0)
+    if (m->master == 0 && has_slots)
         node_slots(x->s, v, n->id, b);
+    else if (m->master == 0)
+        buf_printf(b, " 0-%u", SLOT_COUNT - 1);
 }
 
 void cmd_cluster_nodes(struct exec *x)
@@ -367,9 +406,9 @@ void cmd_cluster_nodes(struct exec *x)
 
     if (v == NULL)
         return;
-    all = members_of(x->s, v);
+    all = members_of(x, v);
     EACH_MEMBER(m, &all) {
-        if (m->master != 0 && redisson_is_client(x->s) && !at_replica_address(x->s))
+        if (m->master != 0 && cluster_has_slots(x->w->front) && redisson_is_client(x->s) && !at_replica_address(x->s))
             continue;
         node_line(x, v, m, &b);
         buf_put_u8(&b, '\n');
@@ -436,7 +475,7 @@ void cmd_cluster_replicas(struct exec *x)
 
     if (v == NULL)
         return;
-    all = members_of(x->s, v);
+    all = members_of(x, v);
     EACH_MEMBER(m, &all) {
         if (slice_eq(x->argv[2], slice_str(m->id)))
             named = m;
@@ -465,9 +504,9 @@ void cmd_cluster_info(struct exec *x)
 
     if (v == NULL)
         return;
-    for (uint32_t at = 0; next_range(v, &at, &r);)
+    all = members_of(x, v);
+    for (uint32_t at = 0; next_range(&all, &at, &r);)
         ok += r.last - r.first + 1;
-    all = members_of(x->s, v);
     EACH_MEMBER(m, &all) {
         int32_t e = m->master == 0 ? epoch_of(v, m->node->id) : 0;
 
@@ -496,12 +535,16 @@ static void reply_id(struct exec *x, uint32_t node, enum id_kind kind)
 void cmd_cluster_myid(struct exec *x)
 {
     if (is_on(x))
-        reply_id(x, topology_node_id(x->w->front->o.topology), at_replica_address(x->s) ? ID_REPLICA : ID_MASTER);
+        reply_id(x, session_node(x->s), at_replica_address(x->s) ? ID_REPLICA : ID_MASTER);
 }
 
 void cmd_cluster_myshardid(struct exec *x)
 {
-    if (view_of(x) != NULL)
+    if (view_of(x) == NULL)
+        return;
+    if (primary_mode(x->w->front))
+        reply_id(x, 0, ID_SHARD);
+    else
         reply_id(x, at_replica_address(x->s) ? replica_own_master(x->s) : topology_node_id(x->w->front->o.topology), ID_SHARD);
 }
 

@@ -6,7 +6,7 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/modules/modules.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/redisson.h"
 #include "protocols/resp/admin/monitor.h"
@@ -46,9 +46,12 @@ void cmd_echo(struct exec *x)
 
 void cmd_select(struct exec *x)
 {
-    int64_t db;
+    int64_t named, db;
 
-    if (!exec_arg_i32(x, 1, &db))
+    if (!exec_arg_i32(x, 1, &named))
+        return;
+    db = named;
+    if (!binding_resolve_argument(x, &db))
         return;
     if (db != 0 && primary_mode_pending(x->w->front)) {
         reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
@@ -63,6 +66,11 @@ void cmd_select(struct exec *x)
         return;
     }
     x->s->db = database_of(x->w->front, (uint32_t)db);
+    x->s->uses_real_index = named != 0;
+    if (x->in_exec || x->in_script) /* its commands so far are not in the hold yet */
+        hold_include_all_databases(x->w);
+    else
+        hold_select_database(x->w, (uint32_t)db);
     reply_ok(&x->r);
 }
 
@@ -188,7 +196,9 @@ void cmd_reset(struct exec *x)
     tracking_end(s);
     set_text(&s->name, SLICE_NONE);
     acl_begin(s);
-    s->db = database_of(s->w->front, 0);
+    s->db = database_of(s->w->front, (uint32_t)binding_resolve(s, 0));
+    hold_select_database(x->w, session_database(s));
+    s->uses_real_index = s->is_cluster_client = false;
     s->proto = 2;
     s->no_evict = s->no_touch = s->reply_off = s->reply_skip = s->readonly = false;
     s->maintenance = s->relaxed = false;

@@ -2,9 +2,10 @@
  * too large for one write, the command fails and changes nothing. */
 #include "base/err.h"
 #include "protocols/resp/exec.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/streams/topic_key.h"
 
 static void rename_key(struct exec *x, bool only_new)
@@ -46,7 +47,7 @@ static bool parse_database(struct exec *x, uint32_t i, uint32_t *ret)
 {
     int64_t db;
 
-    if (!exec_arg_i32(x, i, &db))
+    if (!exec_arg_i32(x, i, &db) || !binding_resolve_argument(x, &db))
         return false;
     if (db < 0 ||
         db >= (databases_disabled(x->w->front) ? KV_DATABASES_BASE : databases_count(x->w->front))) {
@@ -54,6 +55,18 @@ static bool parse_database(struct exec *x, uint32_t i, uint32_t *ret)
         return false;
     }
     *ret = database_of(x->w->front, (uint32_t)db);
+    hold_include_all_databases(x->w);
+    return true;
+}
+
+/* The check before the command covers only the selected database. */
+static bool refuse_full_target(struct exec *x, uint32_t db)
+{
+    const struct partitions *ps = x->w->front->o.partitions;
+
+    if (partitions_pool_of(ps, db) == partitions_pool_of(ps, x->s->db) || !resp_is_out_of_memory(x->w->front, db))
+        return false;
+    reply_err(&x->r, ERR_NOMEM);
     return true;
 }
 
@@ -85,7 +98,7 @@ void cmd_copy(struct exec *x)
     }
     to = *exec_kv(x, x->argv[2]);
     to.db = db;
-    if (topic_key_refuse_target(x, &to, x->argv[2]))
+    if (refuse_full_target(x, db) || topic_key_refuse_target(x, &to, x->argv[2]))
         return;
     err = kv_key_type(from, x->argv[1]) == KV_NONE || (!replace && kv_key_type(&to, x->argv[2]) != KV_NONE)
               ? ERR_NOT_FOUND
@@ -113,7 +126,7 @@ void cmd_move(struct exec *x)
         reply_error(&x->r, "ERR source and destination objects are the same");
         return;
     }
-    if (topic_key_refuse_target(x, &to, x->argv[1]))
+    if (refuse_full_target(x, to.db) || topic_key_refuse_target(x, &to, x->argv[1]))
         return;
     err = kv_key_type(&to, x->argv[1]) != KV_NONE
               ? ERR_NOT_FOUND

@@ -16,7 +16,7 @@
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/search/search.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 
 void cmd_del(struct exec *x)
 {
@@ -410,7 +410,9 @@ void cmd_flushdb(struct exec *x)
 
 void cmd_flushall(struct exec *x)
 {
-    flush(x, flush_every);
+    if (!session_is_bound(x->s))
+        hold_include_all_databases(x->w);
+    flush(x, session_is_bound(x->s) ? flush_one : flush_every);
 }
 
 /* ---- OBJECT, MEMORY ---- */
@@ -443,7 +445,7 @@ void cmd_object_idletime(struct exec *x)
 
     if (kv_key_idle(kv, x->argv[2], &idle) != 0)
         reply_null(&x->r);
-    else if (kv_counts_uses(kv->kv))
+    else if (kv_counts_uses(kv->kv, kv->db))
         reply_error(&x->r, "ERR An LFU maxmemory policy is selected, idle time not tracked." POLICY_CHANGES);
     else /* -1: nobody used it since the start */
         reply_int(&x->r, idle >= 0 ? idle : (int64_t)((worker_now_us(x->w->worker) - f->started_us) / 1000000));
@@ -456,7 +458,7 @@ void cmd_object_freq(struct exec *x)
 
     if (kv_key_frequency(kv, x->argv[2], &count) != 0)
         reply_null(&x->r);
-    else if (kv_counts_uses(kv->kv))
+    else if (kv_counts_uses(kv->kv, kv->db))
         reply_int(&x->r, count);
     else
         reply_error(&x->r, "ERR An LFU maxmemory policy is not selected, access frequency not tracked." POLICY_CHANGES);

@@ -23,6 +23,9 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keys.h"
+#include "protocols/resp/leader_query.h"
+#include "protocols/resp/remote_scan.h"
+#include "protocols/resp/scan_tracker.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/replica_address.h"
 #include "protocols/resp/slowlog.h"
@@ -37,7 +40,7 @@ struct keys_walk {
     enum kv_type type;    /* KV_NONE: all */
     bool no_type;         /* TYPE named none there is */
     uint64_t replied, visited;
-    const struct partition *partition;
+    const struct partition *partition; /* NULL: another node lists the keys */
     bool *listed; /* owned, by slot: its keys are in the reply; NULL until slots move during a KEYS */
 };
 
@@ -46,7 +49,7 @@ static void keys_visit(struct slice key, enum kv_type type, void *arg)
     struct keys_walk *walk = arg;
 
     walk->visited++;
-    if (partition_key_is_foreign(walk->partition, key) || (walk->listed != NULL && walk->listed[placement_slot(key)]))
+    if ((walk->partition != NULL && partition_key_is_foreign(walk->partition, key)) || (walk->listed != NULL && walk->listed[placement_slot(key)]))
         return;
     if (walk->no_type || (walk->type != KV_NONE && walk->type != type))
         return;
@@ -427,6 +430,8 @@ struct scan_walk {
     uint64_t inner; /* the cursor inside the partition */
     uint32_t index; /* where the next call goes on */
     bool stopped;   /* before the last partition's end */
+    uint32_t limit; /* the next partition that has moved away (scan_tracker.h), or `partitions` */
+    uint8_t leader_tag; /* `inner` is a cursor of another node; 0: of this one */
 };
 
 /* A cursor is inner * P + partition: 0 is the beginning, and an inner cursor of 0 begins a partition. It stays valid across a
@@ -435,6 +440,8 @@ struct scan_walk {
 
 /* Below that flag, the cursor of a replica address names its master, whose partitions the scan began with. */
 enum { CURSOR_MASTER_SHIFT = 44, CURSOR_MASTER_MAX = 255 };
+/* With this flag, those bits are a remote_cursor.leader_tag instead. */
+#define CURSOR_MOVED (UINT64_C(1) << 43)
 
 static uint64_t master_tag(uint32_t node)
 {
@@ -471,9 +478,12 @@ static bool scan_partition(struct exec *x, struct kv_ctx *kv, uint32_t index, vo
 {
     struct scan_walk *walk = arg;
 
+    if (index > walk->limit)
+        return false;
     walk->keys.partition = partitions_get(x->w->front->o.partitions, index);
-    if (index != walk->index)
-        walk->inner = 0; /* its own partition is led elsewhere now */
+    if (index != walk->index || walk->leader_tag != 0)
+        walk->inner = 0; /* the leader of its partition has changed */
+    walk->leader_tag = 0;
     walk->inner = kv_scan(kv, walk->inner,
                           (uint32_t)(walk->count - MIN_OF(walk->keys.visited, (uint64_t)walk->count - 1)),
                           keys_visit, &walk->keys);
@@ -484,6 +494,57 @@ static bool scan_partition(struct exec *x, struct kv_ctx *kv, uint32_t index, vo
     walk->index = index + 1;
     walk->stopped = walk->keys.visited >= walk->count && walk->index < walk->partitions;
     return !walk->stopped;
+}
+
+/* Lists a page of the partition at walk->limit. False: the command is parked, or an error was written. */
+static bool scan_moved_partition(struct exec *x, struct scan_walk *walk)
+{
+    struct remote_cursor at = {walk->limit == walk->index ? walk->leader_tag : 0, walk->inner};
+    int err = remote_scan_page(x, walk->limit, walk->count, &at, keys_visit, &walk->keys);
+
+    if (err != 0) {
+        x->error_at = x->r.out->len;
+        if (err != ERR_PARKED && !cluster_retry_soon(x))
+            reply_error(&x->r, "TRYAGAIN A partition has moved to another node, which does not answer");
+        return false;
+    }
+    walk->inner = at.inner;
+    walk->leader_tag = at.inner != 0 ? at.leader_tag : 0;
+    walk->index = walk->limit + (at.inner == 0);
+    walk->stopped = walk->index < walk->partitions;
+    return true;
+}
+
+static bool covers_any(const struct resp_front *f, uint32_t from, uint32_t to)
+{
+    while (from < to && !cluster_covers(f, from))
+        from++;
+    return from < to;
+}
+
+/* A page of a master in cluster mode. It ends before a partition that has moved away, or consists of it.
+ * False: the command is parked, or an error was written. */
+static bool scan_master(struct exec *x, struct scan_walk *walk)
+{
+    uint32_t from = walk->index;
+
+    if (walk->inner != 0 && from < walk->partitions && !cluster_covers(x->w->front, from) &&
+        leader_queries_are_possible(x->w))
+        walk->limit = from; /* it has begun that partition */
+    else
+        walk->limit = scan_tracker_next_moved(x->s, from, walk->partitions);
+    if (walk->limit < walk->partitions && !covers_any(x->w->front, from, walk->limit))
+        return scan_moved_partition(x, walk);
+    if (!exec_each_partition(x, from, scan_partition, walk))
+        return false;
+    /* A partition may have moved away while the walk passed it. */
+    walk->limit = MIN_OF(walk->limit, scan_tracker_next_moved(x->s, from, walk->partitions));
+    if (walk->limit < (walk->stopped ? walk->index : walk->partitions)) {
+        walk->index = walk->limit;
+        walk->inner = walk->leader_tag = 0;
+        walk->stopped = true;
+    }
+    return true;
 }
 
 bool scan_cursor(struct exec *x, struct slice s, uint64_t *ret)
@@ -561,9 +622,15 @@ void cmd_scan(struct exec *x)
     size_t at = x->r.out->len;
     uint64_t cursor;
     uint32_t master = 0;
+    bool is_master = cluster_has_slots(x->w->front) && !at_replica_address(x->s) && !x->in_exec, is_first, is_done;
 
     if (!scan_cursor(x, x->argv[1], &cursor) || !scan_options(x, 2, &o))
         return;
+    is_first = cursor == 0;
+    if (cluster_has_slots(x->w->front) && (cursor & CURSOR_MOVED)) {
+        walk.leader_tag = (uint8_t)(cursor >> CURSOR_MASTER_SHIFT);
+        cursor &= ~(CURSOR_MOVED | (uint64_t)CURSOR_MASTER_MAX << CURSOR_MASTER_SHIFT);
+    }
     if (cluster_has_slots(x->w->front)) {
         master = at_replica_address(x->s) ? replica_own_master(x->s) : topology_node_id(x->w->front->o.topology);
         if (!check_master_tag(x, master, &cursor))
@@ -579,11 +646,21 @@ void cmd_scan(struct exec *x)
         }
     }
     decode_cursor(&walk, formed, cursor);
-    if (!exec_each_partition(x, walk.index, scan_partition, &walk)) {
+    walk.limit = walk.partitions;
+    if (is_master)
+        scan_tracker_note_page(x->s, is_first);
+    is_done = is_master ? scan_master(x, &walk) : exec_each_partition(x, walk.index, scan_partition, &walk);
+    if (x->outcome != EXEC_PARKED)
+        remote_scan_end(x->s);
+    if (!is_done) {
         if (x->outcome == EXEC_DONE)
             exec_keep_last_error(x, at);
         return;
     }
     cursor = encode_cursor(&walk, formed) + (at_replica_address(x->s) ? master_tag(master) : 0);
+    if (walk.leader_tag != 0 || cursor == 0) /* a cursor of 0 would end the scan */
+        cursor += CURSOR_MOVED + ((uint64_t)walk.leader_tag << CURSOR_MASTER_SHIFT);
+    if (is_master && !walk.stopped)
+        scan_tracker_note_end(x->s);
     scan_reply_head(&x->r, at, walk.stopped ? cursor : 0, walk.keys.replied);
 }

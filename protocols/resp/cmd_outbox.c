@@ -232,10 +232,12 @@ static void post(struct exec *x)
 
 void cmd_gomsg_publish(struct exec *x)
 {
+    hold_include_all_databases(x->w); /* a message belongs to none */
     post(x);
 }
 
 void cmd_gomsg_produce(struct exec *x)
 {
+    hold_include_all_databases(x->w); /* a message belongs to none */
     post(x);
 }

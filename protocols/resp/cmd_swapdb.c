@@ -6,7 +6,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/replication/propagate.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 
 static void log_swap(struct exec *x, uint32_t a, uint32_t b)
 {
@@ -22,6 +22,7 @@ static void log_swap(struct exec *x, uint32_t a, uint32_t b)
             kv_db_swap(&kv, database_of(f, b));
     }
     permutation_swap(&f->swaps, database_of(f, a), database_of(f, b));
+    hold_include_all_databases(x->w);
     if (x->guards[0].followed)
         propagate_flushed(x);
     tracking_flushed(f);
@@ -50,6 +51,8 @@ void cmd_swapdb(struct exec *x)
         reply_error(&x->r, "ERR invalid first DB index");
     } else if (!slice_to_i64(x->argv[2], &b) || b != (int32_t)b) {
         reply_error(&x->r, "ERR invalid second DB index");
+    } else if (!binding_resolve_argument(x, &a) || !binding_resolve_argument(x, &b)) {
+        return;
     } else if (a < 0 || b < 0 || MAX_OF(a, b) >= databases_count(x->w->front)) {
         reply_error(&x->r, "ERR DB index is out of range");
     } else if (a == b) {

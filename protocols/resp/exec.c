@@ -17,6 +17,7 @@
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/scripting/debugger.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/admin/latency.h"
@@ -220,7 +221,8 @@ bool exec_lacks_replicas(const struct exec *x, uint32_t index)
         cluster_leads(f, index) && lacks_followers(f, index))
         return true;
     return GM_UNLIKELY(!partition_quorum_ok(partitions_get(f->o.partitions, index))) &&
-           f->o.config != NULL && CONFIG_GET(f->o.config, kv_ack) >= CONFIG_ACK_QUORUM && cluster_leads(f, index);
+           f->o.config != NULL && config_ack_of(f->o.config, session_database(x->s)) >= CONFIG_ACK_QUORUM &&
+           cluster_leads(f, index);
 }
 
 static bool lacks_replicas(const struct exec *x, uint32_t index)
@@ -558,7 +560,7 @@ void exec_note_reads(struct exec *x)
 
 static void run_pop(struct exec *x)
 {
-    if (x->w->hold == NULL) /* the pop is not recorded, so a crash between its replication and its reply loses the element */
+    if (!hold_wanted_in(x->w->front, x->s->db)) /* the pop is not recorded, so a crash between its replication and its reply loses the element */
         worker_request_inline_timing(INLINE_NEVER);
     x->pop = pop_ticket_for(x);
     exec_run_handler(x);

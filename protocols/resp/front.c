@@ -5,7 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "config/config.h"
+#include "config/listener_policies.h"
 #include "io/periodic.h"
 #include "partition/pause.h"
 #include "partition/pending_writes.h"
@@ -15,6 +15,8 @@
 #include "protocols/resp/primary/shared_parameters.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/forward/forward.h"
+#include "protocols/resp/scan_tracker.h"
 #include "protocols/resp/search/search.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/replication/replica_feed.h"
@@ -43,16 +45,6 @@ static const char *const code_names[] = {
 #undef X
 };
 
-void front_policy(const struct resp_front *f, char *text, size_t size)
-{
-    struct buf b = {0};
-
-    if (f->o.config == NULL || config_get(f->o.config, "kv.maxmemory_policy", &b) != 0)
-        buf_put_str(&b, "noeviction");
-    snprintf(text, size, "%.*s", (int)b.len, (const char *)b.data);
-    buf_fini(&b);
-}
-
 void front_set_look(struct resp_front *f)
 {
     uint64_t us, latency_ms;
@@ -78,6 +70,8 @@ static void memory_tick(struct worker *w, struct io_timer *t)
     partitions_track_appends(f->o.partitions, hold_covers_reads(f));
     search_cursors_expire(f->search_cursors, worker_now_us(w));
     primary_check_deposed(f);
+    forward_note_primary(f);
+    scan_tracker_tick(&f->workers[worker_index(w)]);
     sentinel_announce_changes(f);
     if (++f->memory_ticks % 10 == 0) {
         info_sample(f);
@@ -134,6 +128,8 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->busy = busy_new();
     f->saves = saves_new(options->partitions);
     f->latency = latency_new();
+    f->scan_tracker = scan_tracker_new();
+    f->listener_databases = options->config == NULL ? 0 : config_listener_databases(options->config);
     f->memory_start = sizeof(*f) + workers_count(f->o.workers) * sizeof(struct resp_worker);
     f->tracking = tracking_new(f);
     if (f->o.heeded == NULL)
@@ -221,6 +217,7 @@ void resp_front_free(struct resp_front *f)
     pubsub_free(f->pubsub);
     saves_free(f->saves);
     latency_free(f->latency);
+    scan_tracker_free(f->scan_tracker);
     mutex_fini(&f->rare);
     mutex_fini(&f->ignored_redirects.mutex);
     mutex_fini(&f->maxmemory_lock);
@@ -287,6 +284,7 @@ static void hear_role(struct worker *worker, struct mail *m)
 /* Without this, a term between two ticks would end without disconnecting the primary's clients. */
 void resp_front_became_leader(struct resp_front *f, uint32_t partition)
 {
+    scan_tracker_set_role(f, partition, true);
     if (partition == PRIMARY_PARTITION)
         primary_check_deposed(f);
 }
@@ -296,6 +294,7 @@ void resp_front_role_changed(struct resp_front *f, uint32_t partition)
     if (partition >= partitions_key_count(f->o.partitions) ||
         !partition_has_slots(partitions_get(f->o.partitions, partition)))
         return;
+    scan_tracker_set_role(f, partition, false);
     feed_disconnect(f, true, "a partition changed its leader");
     primary_check_deposed(f);
     resp_front_recheck_clients(f, partition);

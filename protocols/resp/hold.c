@@ -1,6 +1,6 @@
 /* Replies that wait for the log.
  *
- * With `kv.ack: quorum` or `synced`, a reply waits until the writes that it depends on have reached that level
+ * At ack level quorum or synced, a reply waits until the writes that it depends on have reached that level
  * (rule 13). For a read of known keys, these are the earlier writes to those keys. For any other command they are
  * all earlier writes in its logs. With `log.fsync: always` a reply to a write waits for the sync. The replies of
  * one input call wait together: one hold over the logs it touched. Nothing to wait for is found out when it is
@@ -11,27 +11,51 @@
 #include "config/config.h"
 #include "partition/pending_writes.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/handlers.h"
 
 enum { LEASE_CHECK_MS = 20 };
 
 struct reply_hold {
     struct log_hold base;
-    struct list node; /* in resp_worker.leased_holds */
+    struct list node;  /* in resp_worker.leased_holds */
+    uint32_t database; /* the index whose ack level applies, or CONFIG_ANY_DATABASE */
 };
+
+static bool level_waits(const struct config *cfg, int64_t level)
+{
+    return level >= CONFIG_ACK_QUORUM || (level != CONFIG_ACK_NONE && CONFIG_GET(cfg, log_fsync) == CONFIG_FSYNC_ALWAYS);
+}
 
 bool hold_wanted(const struct resp_front *f)
 {
-    const struct config *cfg = f->o.config;
+    return f->o.config != NULL && level_waits(f->o.config, config_ack_of(f->o.config, CONFIG_ANY_DATABASE));
+}
 
-    if (cfg == NULL || CONFIG_GET(cfg, kv_ack) == CONFIG_ACK_NONE)
-        return false;
-    return CONFIG_GET(cfg, kv_ack) >= CONFIG_ACK_QUORUM || CONFIG_GET(cfg, log_fsync) == CONFIG_FSYNC_ALWAYS;
+bool hold_wanted_in(const struct resp_front *f, uint32_t db)
+{
+    return f->o.config != NULL && level_waits(f->o.config, config_ack_of(f->o.config, database_index(f, db)));
 }
 
 bool hold_covers_reads(const struct resp_front *f)
 {
-    return f->o.config != NULL && CONFIG_GET(f->o.config, kv_ack) >= CONFIG_ACK_QUORUM;
+    return f->o.config != NULL && config_ack_of(f->o.config, CONFIG_ANY_DATABASE) >= CONFIG_ACK_QUORUM;
+}
+
+int64_t hold_level(const struct resp_worker *w)
+{
+    return config_ack_of(w->front->o.config, CONTAINER_OF(w->hold, struct reply_hold, base)->database);
+}
+
+void hold_select_database(struct resp_worker *w, uint32_t index)
+{
+    if (w->hold != NULL)
+        CONTAINER_OF(w->hold, struct reply_hold, base)->database = index;
+}
+
+void hold_include_all_databases(struct resp_worker *w)
+{
+    hold_select_database(w, CONFIG_ANY_DATABASE);
 }
 
 static void check_lease(struct worker *worker, struct io_timer *t)
@@ -83,11 +107,12 @@ void hold_begin(struct session *s)
     }
     log_hold_begin(h);
     w->hold = h;
+    hold_select_database(w, config_databases(w->front->o.config) == NULL ? CONFIG_ANY_DATABASE : session_database(s));
 }
 
 void hold_add(struct resp_worker *w, struct log *log, int64_t end)
 {
-    if (CONFIG_GET(w->front->o.config, kv_ack) == CONFIG_ACK_SYNCED)
+    if (hold_level(w) == CONFIG_ACK_SYNCED)
         log_commit_add_synced(&w->hold->commit, log, end);
     else
         log_commit_add(&w->hold->commit, log, end);
@@ -95,9 +120,9 @@ void hold_add(struct resp_worker *w, struct log *log, int64_t end)
 
 static bool must_wait(const struct resp_worker *w, const struct log *log, int64_t end, bool wrote)
 {
-    int64_t level = CONFIG_GET(w->front->o.config, kv_ack);
+    int64_t level = hold_level(w);
 
-    if (!wrote && level < CONFIG_ACK_QUORUM)
+    if (level < CONFIG_ACK_QUORUM && (!wrote || !level_waits(w->front->o.config, level)))
         return false;
     return (level == CONFIG_ACK_SYNCED ? end > log_synced(log) : !log_committed(log, end));
 }
@@ -133,7 +158,7 @@ void exec_hold_for_keys(struct exec *x)
 
     if (s->scope == SCOPE_LOG || calls_commands(x->cmd))
         return;
-    if ((x->cmd->flags & (CMD_READONLY | CMD_SPAN)) != CMD_READONLY || x->guards_count == 0 || !hold_covers_reads(x->w->front) ||
+    if ((x->cmd->flags & (CMD_READONLY | CMD_SPAN)) != CMD_READONLY || x->guards_count == 0 || hold_level(x->w) < CONFIG_ACK_QUORUM ||
         (!x->cmd->one_key && !command_keys(x->cmd, x->argv, x->argc, &keys))) {
         s->scope = SCOPE_LOG;
         return;

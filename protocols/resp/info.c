@@ -22,7 +22,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/modules/modules.h"
 #include "protocols/resp/search/search.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/scripting/functions.h"
@@ -459,11 +459,10 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     uint64_t used = usage.used, peak = usage.peak, allocated, rss, system_bytes;
     uint64_t freeing, freed, of_scripts = lua_memory_used(false), of_functions = lua_memory_used(true);
     struct scripts_totals scripts = scripts_totals(f->scripts);
-    char policy[32];
+    struct database_setting limits = selected_memory_settings(f->o.config, x->s);
 
     (void)ks;
     sample_process_memory(&allocated, &rss, &system_bytes);
-    front_policy(f, policy, sizeof(policy));
     field_memory(b, "used_memory", used);
     field_memory(b, "used_memory_rss", rss);
     field_memory(b, "used_memory_peak", peak);
@@ -477,11 +476,11 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     field(b, "used_memory_vm_functions", of_functions);
     field_memory(b, "used_memory_vm_total", of_scripts + of_functions);
     fields_of_texts(b, scripts.bytes, functions.source_bytes);
-    field_memory(b, "maxmemory", f->o.config != NULL ? (uint64_t)CONFIG_GET(f->o.config, kv_maxmemory) : 0);
+    field_memory(b, "maxmemory", limits.maxmemory);
     field(b, "number_of_cached_scripts", scripts.count);
     field(b, "number_of_functions", functions.functions);
     field(b, "number_of_libraries", functions.libraries);
-    field_text(b, "maxmemory_policy", policy);
+    field_text(b, "maxmemory_policy", database_policy_name(limits.policy));
     field_excess(b, "mem_fragmentation", rss, allocated);
     field(b, "mem_not_counted_for_evict", usage.not_counted);
     field(b, "mem_replication_backlog", 0);
@@ -720,13 +719,42 @@ static void section_cluster(struct exec *x, const struct keyspace *ks, struct bu
     field(b, "cluster_enabled", cluster_has_slots(x->w->front));
 }
 
+/* The session's number for a database; -1 if it is bound to another. */
+static int shown_index(const struct session *s, uint32_t index)
+{
+    if (!session_is_bound(s))
+        return (int)index;
+    return index != session_database(s) ? -1 : s->uses_real_index ? (int)index : 0;
+}
+
+struct database_lines {
+    const struct session *s;
+    struct buf *out;
+};
+
+static void put_database(uint32_t index, const struct database_report *r, void *arg)
+{
+    const struct database_lines *lines = arg;
+
+    if (shown_index(lines->s, index) >= 0)
+        buf_printf(lines->out, "database_%d:used_memory=%llu,maxmemory=%llu,maxmemory_policy=%s,evicted_keys=%llu\r\n",
+                   shown_index(lines->s, index), (unsigned long long)r->bytes, (unsigned long long)r->maxmemory, r->policy,
+                   (unsigned long long)r->evicted);
+}
+
+static void section_databases(struct exec *x, const struct keyspace *ks, struct buf *b)
+{
+    (void)ks;
+    maxmemory_report_databases(x->w->front, false, put_database, &(struct database_lines){x->s, b});
+}
+
 static void section_keyspace(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
     for (uint32_t i = 0; i < KV_DATABASES; i++) {
         uint32_t db = database_of(x->w->front, i);
 
-        if (ks->keys[db] != 0)
-            buf_printf(b, "db%u:keys=%llu,expires=%llu,avg_ttl=%llu,subexpiry=%llu\r\n", i, (unsigned long long)ks->keys[db],
+        if (ks->keys[db] != 0 && shown_index(x->s, i) >= 0)
+            buf_printf(b, "db%d:keys=%llu,expires=%llu,avg_ttl=%llu,subexpiry=%llu\r\n", shown_index(x->s, i), (unsigned long long)ks->keys[db],
                        (unsigned long long)ks->expires[db],
                        (unsigned long long)(ks->expires[db] == 0 ? 0 : ks->ttl_ms[db] / ks->expires[db]), (unsigned long long)ks->timed_hashes[db]);
     }
@@ -753,6 +781,7 @@ static const struct section {
     {"latencystats", "Latencystats", section_latencystats, IN_ALL},
     {"errorstats", "Errorstats", section_errorstats, IN_DEFAULT | IN_ALL},
     {"cluster", "Cluster", section_cluster, IN_DEFAULT | IN_ALL},
+    {"databases", "Databases", section_databases, IN_ALL},
     {"keyspace", "Keyspace", section_keyspace, IN_DEFAULT | IN_ALL | WALKS},
 };
 

@@ -52,12 +52,18 @@ void notify_text(uint32_t set, char text[24])
 static bool publish_to(struct resp_front *f, const char *what, uint32_t db, struct slice name,
                        struct slice message)
 {
+    struct pubsub_event event = {.binding = (uint16_t)(database_index(f, db) + 1)};
+    int copies = event.binding != 1 && __atomic_load_n(&f->has_bound_sessions, __ATOMIC_RELAXED) ? 2 : 1;
     struct buf channel = {0};
-    bool received;
+    bool received = false;
 
-    buf_printf(&channel, "__%s@%u__:", what, database_index(f, db));
-    buf_put_slice(&channel, name);
-    received = pubsub_publish(f, PUBSUB_CHANNEL, buf_slice(&channel), message) != 0;
+    for (int i = 0; i < copies; i++) {
+        event.is_named_0 = i == 1;
+        buf_clear(&channel);
+        buf_printf(&channel, "__%s@%d__:", what, event.is_named_0 ? 0 : event.binding - 1);
+        buf_put_slice(&channel, name);
+        received |= pubsub_publish_event(f, event, buf_slice(&channel), message) != 0;
+    }
     buf_fini(&channel);
     return received;
 }

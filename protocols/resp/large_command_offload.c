@@ -62,6 +62,7 @@ bool offload_accepts_queued(const struct command *c)
     case COMMAND_MSETNX:
         return true;
     case COMMAND_SPOP: /* uses the worker's random generator */
+    case COMMAND_MOVE: /* uses the session's binding and the worker's hold */
         return false;
     default:
         return c->one_key && (c->flags & CMD_WRITE) &&

@@ -5,7 +5,7 @@
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/replication/replica_feed.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 
 /* An administrator's connection stays, so that it can follow the change. */
 static void disconnect(struct conn *c, void *arg)
@@ -15,7 +15,7 @@ static void disconnect(struct conn *c, void *arg)
     if (s == NULL)
         return;
     if (!(s->ctl || s->outlives_primary) || s->tx != NULL || s->blocked != NULL ||
-        s->db != database_of(s->w->front, 0))
+        s->db != database_of(s->w->front, (uint32_t)binding_resolve(s, 0)))
         conn_close_soon(c, ERR_NOT_LEADER);
 }
 

@@ -11,6 +11,10 @@ libresp_a_SOURCES = \
 	%D%/ignored_redirects.c %D%/ignored_redirects.h \
 	%D%/redisson.c %D%/redisson.h \
 	%D%/replica_address.c %D%/replica_address.h \
+	%D%/database_binding.c %D%/database_binding.h \
+	%D%/leader_query.c %D%/leader_query.h \
+	%D%/remote_scan.c %D%/remote_scan.h \
+	%D%/scan_tracker.c %D%/scan_tracker.h \
 	%D%/moved_slots.c %D%/moved_slots.h %D%/mode_change.c \
 	%D%/mode_change.h \
 	%D%/large_command_offload.c \
@@ -107,6 +111,9 @@ libresp_a_SOURCES = \
 	%D%/forward/forward.h \
 	%D%/forward/private.h \
 	%D%/forward/relay.c \
+	%D%/forward/replica_clients.c \
+	%D%/forward/session_state.c \
+	%D%/forward/session_state.h \
 	%D%/forward/accept_on_primary.c \
 	%D%/front.c \
 	%D%/scripting/functions.c \

@@ -56,9 +56,9 @@ static uint32_t cluster_level(const struct resp_front *f)
 }
 
 /* Cache mode stores no values on disk. */
-static bool records_pops(const struct resp_front *f)
+static bool records_pops(const struct resp_front *f, uint32_t db)
 {
-    return f->o.pop_outcomes != NULL && hold_wanted(f) && cluster_level(f) >= POP_RECORDS_LEVEL &&
+    return f->o.pop_outcomes != NULL && hold_wanted_in(f, db) && cluster_level(f) >= POP_RECORDS_LEVEL &&
            CONFIG_GET(f->o.config, kv_persistence) != CONFIG_PERSISTENCE_NONE;
 }
 
@@ -75,7 +75,7 @@ void pop_record(struct pop_ticket *t, struct kv_ctx *kv, const struct kv_pop *po
     struct pop_outcomes *outcomes;
     struct pop_id id = {0};
 
-    if (t->front == NULL || pop->count == 0 || !records_pops(t->front))
+    if (t->front == NULL || pop->count == 0 || !records_pops(t->front, kv->db))
         return;
     CHECK(t->number == 0);
     outcomes = t->front->o.pop_outcomes;

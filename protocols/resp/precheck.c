@@ -18,6 +18,8 @@
 #include "protocols/resp/run.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/transaction.h"
+#include "protocols/resp/database_binding.h"
+#include "protocols/resp/forward/forward.h"
 #include "protocols/resp/primary/sentinel.h"
 
 static void unknown_command(struct exec *x)
@@ -111,15 +113,15 @@ static bool redirect(struct exec *x)
 }
 
 /* Returns false if the shortage has ended since it was measured. */
-static __attribute__((noinline, cold)) bool refuse_for_memory(struct exec *x)
+static __attribute__((noinline, cold)) bool refuse_for_memory(struct exec *x, uint32_t db)
 {
     if (x->joined) { /* what the preceding commands freed counts only when they leave the partition */
         x->outcome = EXEC_PARKED;
         return true;
     }
-    if (redirect(x) || resp_await_memory(x))
+    if (redirect(x) || resp_await_memory(x, db))
         return true;
-    if (!resp_is_out_of_memory(x->w->front))
+    if (!resp_is_out_of_memory(x->w->front, db))
         return false;
     cluster_retry_end(x->s);
     reply_err(&x->r, ERR_NOMEM);
@@ -133,8 +135,9 @@ static bool refuse_growth(struct exec *x)
     struct resp_front *f = x->w->front;
     uint32_t flags = x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
     bool queues = x->s->in_multi && transaction_queues(x->cmd);
+    uint32_t db = x->s->in_multi ? database_of(f, transaction_database(x->s) % KV_DATABASES) : x->s->db;
 
-    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f)) && refuse_for_memory(x))
+    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f, db)) && refuse_for_memory(x, db))
         return true;
     if ((flags & CMD_DENYOOM) &&
         GM_UNLIKELY(f->o.store != NULL && !log_store_engine_may_grow(f->o.store, ENGINE_KEYS))) {
@@ -211,6 +214,8 @@ bool exec_refuse(struct exec *x)
         return sentinel_port_refuse(x) || refuse_while_subscribed(x);
     if (GM_UNLIKELY(s->restricted) && acl_refuse(x))
         return true;
+    if ((session_is_bound(s) && binding_refuse(x)) || (GM_UNLIKELY(s->is_handed_over) && forward_refuse_node_command(x)))
+        return true;
     if (GM_UNLIKELY(!partitions_ready(f->o.partitions)) && !(c->flags & CMD_LOADING)) {
         reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
         return true;
@@ -227,7 +232,7 @@ bool exec_refuse(struct exec *x)
         return true;
     if (at_replica_address(s) && replica_refuse(x))
         return true;
-    if (cluster_on(f) && primary_mode(f) && (primary_reject_write(x) || primary_reject_read(x)))
+    if (cluster_on(f) && primary_mode(f) && (forward_intercept(x) || primary_reject_write(x) || primary_reject_read(x)))
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))
         return true;

@@ -58,6 +58,7 @@ struct message {
     uint32_t refs; /* atomic */
     struct resp_front *front;
     enum pubsub_kind kind; /* PUBSUB_CHANNEL (patterns too) or PUBSUB_SHARD */
+    struct pubsub_event event;
     struct slice channel, payload; /* in the same allocation */
     struct delivery {
         struct mail mail;
@@ -197,11 +198,19 @@ static void message_unref(struct message *m)
         mem_free(m);
 }
 
+/* A bound session gets only its database's events, under the index that it uses for it. */
+static bool hears(const struct session *s, struct pubsub_event event)
+{
+    if (event.binding == 0 || s->binding == 0)
+        return !event.is_named_0;
+    return s->binding == event.binding && event.is_named_0 == (event.binding != 1 && !s->uses_real_index);
+}
+
 static void write_message(struct session *s, const struct topic *t, const struct message *m)
 {
     struct reply r;
 
-    if ((s->acl != NULL && !acl_shows_message(s, m->channel, m->payload)) || !session_may_push(s))
+    if (!hears(s, m->event) || (s->acl != NULL && !acl_shows_message(s, m->channel, m->payload)) || !session_may_push(s))
         return;
     r = session_reply(s);
     reply_push(&r, t->kind == PUBSUB_PATTERN ? 4 : 3);
@@ -269,7 +278,8 @@ static void deliver(struct worker *worker, struct mail *mail)
     message_unref(m);
 }
 
-uint64_t pubsub_publish(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload)
+static uint64_t publish(struct resp_front *f, enum pubsub_kind kind, struct pubsub_event event, struct slice channel,
+                        struct slice payload)
 {
     struct pubsub *ps = f->pubsub;
     struct stripe *st = stripe_of(ps, channel, kind);
@@ -288,6 +298,7 @@ uint64_t pubsub_publish(struct resp_front *f, enum pubsub_kind kind, struct slic
     m->refs = 1;
     m->front = f;
     m->kind = kind;
+    m->event = event;
     {
         uint8_t *p = (uint8_t *)&m->deliveries[ps->workers];
 
@@ -331,6 +342,16 @@ uint64_t pubsub_publish(struct resp_front *f, enum pubsub_kind kind, struct slic
     mutex_unlock(&st->mu);
     message_unref(m);
     return total;
+}
+
+uint64_t pubsub_publish(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload)
+{
+    return publish(f, kind, (struct pubsub_event){0}, channel, payload);
+}
+
+uint64_t pubsub_publish_event(struct resp_front *f, struct pubsub_event event, struct slice channel, struct slice payload)
+{
+    return publish(f, PUBSUB_CHANNEL, event, channel, payload);
 }
 
 /* ---- subscribing ---- */

@@ -24,6 +24,12 @@ void pubsub_worker_free(struct pubsub_worker *pw);
 /* To the subscribers on this node. Any worker; returns how many there are. kind: a channel (patterns get it too) or
  * a shard channel. */
 uint64_t pubsub_publish(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload);
+/* The same for a keyspace notification. */
+struct pubsub_event {
+    uint16_t binding; /* the index of its database, plus 1 */
+    bool is_named_0;  /* a second copy, for the sessions that are bound to that database */
+};
+uint64_t pubsub_publish_event(struct resp_front *f, struct pubsub_event event, struct slice channel, struct slice payload);
 /* False: it was subscribed already. On the session's worker, as are the next four. */
 bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice name);
 bool pubsub_unsubscribe(struct session *s, enum pubsub_kind kind, struct slice name); /* false: it was not subscribed */

@@ -8,13 +8,17 @@
 #include "base/mem.h"
 #include "base/memory_budget.h"
 #include "config/config.h"
+#include "io/conn_relay.h"
 #include "io/listener.h"
 #include "io/protocol_mismatch.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
+#include "protocols/resp/forward/forward.h"
+#include "protocols/resp/leader_query.h"
+#include "protocols/resp/remote_scan.h"
 #include "protocols/resp/replication/rdb_serialize.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/keys.h"
@@ -37,11 +41,21 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len);
 
 const char resp_refuse_text[] = "-ERR max number of clients reached\r\n";
 
+struct session *session_of(const struct conn *c)
+{
+    return c->ops->input == session_input ? c->session : NULL;
+}
+
+bool session_is_internal(const struct session *s)
+{
+    return conn_get_origin(s->c) != NULL && strcmp(conn_get_origin(s->c)->local, CONN_ORIGIN_CONSOLE) == 0;
+}
+
 struct session *session_find(struct resp_worker *w, uint64_t conn_id)
 {
     struct conn *c = worker_find_conn(w->worker, conn_id);
 
-    return c == NULL || conn_closing(c) || c->ops->input != session_input ? NULL : c->session;
+    return c == NULL || conn_closing(c) ? NULL : session_of(c);
 }
 
 /* ---- pausing ---- */
@@ -136,6 +150,9 @@ static void session_closed(struct conn *c, int reason)
     log_holds_drop(&s->holds);
     pop_replies_close(s);
     cluster_retry_free(s);
+    remote_scan_end(s);
+    leader_query_forget(s);
+    forward_cancel_handover(s);
     blocked_abandon(s);
     wait_forget(s); /* a wait borrowed from it */
     if (s->topic_keys != NULL)
@@ -196,6 +213,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
         login_tick(&s->login, now_us);
     if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
         conn_abort(c, ERR_AUTH);
+    if (!s->waiting || s->blocked != NULL) /* its own command may have changed the option */
+        binding_check_if_changed(s);
     if (s->topic_keys != NULL && topic_key_tick(s))
         timeout_ms = 0;
     if (s->follower != NULL)
@@ -371,6 +390,8 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
     ssize_t n;
 
     worker_note_reply(c->worker);
+    if (!transaction_in_pieces(s))
+        binding_check_if_changed(s);
     if (GM_UNLIKELY(s->track != NULL))
         tracking_catch_up(s);
     w->current = s;

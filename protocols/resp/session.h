@@ -21,7 +21,7 @@
 #include "kv/swap.h"
 #include "log/hold_replies_until_commit.h"
 #include "metrics/metrics.h"
-#include "partition/partition.h"
+#include "partition/memory_accounting.h"
 #include "protocols/resp/buffer_limits.h"
 #include "protocols/resp/command.h"
 #include "protocols/resp/info.h"
@@ -74,6 +74,13 @@ enum resp_code {
 /* Which writes the replies to the commands of one lock acquisition depend on (hold.c). */
 enum reply_scope { SCOPE_UNKNOWN, SCOPE_KEYS, SCOPE_LOG };
 
+/* What the reads that a replica has received wait for (forward/replica_clients.c). */
+struct read_barrier {
+    uint64_t bytes_in; /* of the connection, when it was set up */
+    uint64_t replies;  /* relayed by then */
+    int64_t end;       /* of the primary's log; -1: not known yet */
+};
+
 struct session {
     struct conn *c; /* borrowed: it owns the session */
     struct resp_worker *w;
@@ -112,6 +119,7 @@ struct session {
     uint32_t foreseen_index; /* its partition */
     uint32_t role_version_at_open; /* only a later loss of the primary role disconnects it */
     uint32_t db;
+    uint16_t binding; /* the index of the database that it is bound to, plus 1; 0: none */
     uint8_t proto;
     uint8_t scope;   /* enum reply_scope */
     bool restricted; /* acl_refuse is asked about each command */
@@ -121,6 +129,9 @@ struct session {
     bool replica_port;     /* it connected to a replica listener (replica_address.h) */
     bool reply_off, reply_skip;
     bool follows_redirects; /* CLIENT CAPA redirect */
+    bool is_cluster_client; /* it has sent READONLY or asked for the slot map */
+    bool is_handed_over;    /* a replica relays it, and it sees the role of that replica */
+    bool uses_real_index;   /* it is bound, and has selected its database by that index instead of 0 */
     bool pinged;            /* it has sent PING (redisson.c) */
     bool got_readonly; /* a write was answered with READONLY */
     bool waiting;         /* blocked, input paused */
@@ -138,6 +149,12 @@ struct session {
     uint64_t over_soft_limit_us; /* since when its output exceeds the soft limit; 0: it does not */
     struct login login;
     struct acl_rules *token_rules; /* owned: the ACL of login.scoped; may be NULL */
+    struct leader_query *query;    /* owned; NULL mostly */
+    struct remote_page *remote_page; /* owned: of a parked SCAN; NULL mostly */
+    struct relay *handover;        /* owned: waits for its tunnel to the primary; NULL mostly */
+    uint64_t handover_failed_at;   /* conn.bytes_in: the commands that had arrived by then run here */
+    struct read_barrier barrier;
+    const struct database_settings *checked_databases; /* the kv.databases that `binding` follows from */
 };
 
 enum { RDB_ONLY = 1, RDB_NO_KEYS = 2, RDB_NO_FUNCTIONS = 4 }; /* without the first it wants to follow */
@@ -166,6 +183,7 @@ struct resp_worker {
     struct buf unheard;           /* owned: the answer to a silent session, until that goes on */
     struct nested_loop *nested_loop;            /* owned: the loop turns within a long command; NULL mostly */
     bool resume_due; /* a nested loop has ended, and the mail that resumes `paused` is on its way */
+    bool bus_is_closing;
     bool hears_busy;              /* the commands in hand came while a script was busy */
     uint64_t busy_heard;          /* atomic; busy_script.c */
     struct list monitors, tracks, paused; /* sessions that are shown everything, that track, that wait for the end of a pause */
@@ -243,8 +261,14 @@ struct resp_front {
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */
     struct mutex rare;                 /* for changes of look_ns and of the pause, and for `codes` */
-    bool over_memory;                  /* atomic; maxmemory_enforce */
-    bool evicts;                       /* the same: a limit and a policy are set */
+    struct pool_state pools[MEMORY_POOLS]; /* atomics; maxmemory_enforce */
+    bool cache_is_shrinking;           /* the same: a database with its own limit evicts to make room for others */
+    bool has_bound_sessions;           /* atomic; some session was bound to a database other than 0 */
+    uint32_t listener_databases;       /* config_listener_databases */
+    struct bus *bus;                   /* borrowed; NULL on a standalone node */
+    struct forward *forward;           /* borrowed; NULL on a standalone node */
+    uint64_t primary_seen_us;          /* atomic; forward_note_primary */
+    struct scan_tracker *scan_tracker; /* owned */
     struct maxmemory_context memory_context; /* atomics */
     struct mutex maxmemory_lock;       /* held by maxmemory_enforce */
     uint32_t alias_generation;         /* atomic; redisson.c; 0: not yet known */
@@ -260,8 +284,6 @@ struct resp_front {
 
 /* After slow_us changed, or who monitors or tracks. Any worker. */
 void front_set_look(struct resp_front *f);
-/* kv.maxmemory_policy, in its words. */
-void front_policy(const struct resp_front *f, char *text, size_t size);
 
 static inline bool session_is_trusted(const struct session *s)
 {
@@ -274,6 +296,8 @@ void session_unblock(struct session *s);
 void session_resume_full(struct session *s);
 /* The session of a connection that may be gone. */
 struct session *session_find(struct resp_worker *w, uint64_t conn_id);
+struct session *session_of(const struct conn *c); /* NULL if it is no Redis session; also while it closes */
+bool session_is_internal(const struct session *s); /* the console's */
 /* Fills the callbacks of a conn_ops. */
 void session_ops_init(struct conn_ops *ops);
 /* The connection's output as a reply in its protocol version. */
@@ -300,12 +324,18 @@ void session_count_error(struct resp_worker *w, const uint8_t *text, size_t len)
 /* ---- promises (hold.c): replies that wait for the log (kv.ack: quorum, log.fsync: always)
  * ------------------------------- */
 void hold_worker_init(struct resp_worker *w);
-/* Whether replies may have to wait, by the configuration of this moment. */
+/* Whether replies may have to wait in any database, by the configuration of this moment. */
 bool hold_wanted(const struct resp_front *f);
+bool hold_wanted_in(const struct resp_front *f, uint32_t db); /* in this one; any thread */
 bool hold_covers_reads(const struct resp_front *f); /* replies to reads, too */
 /* Everything this session writes from now on stays until hold_arm's promise is kept. One is open a worker at
  * a time. */
 void hold_begin(struct session *s);
+/* A hold uses the ack level of its session's database. These change it, if one has begun: to that of another
+ * database, or to the strongest of all. */
+void hold_select_database(struct resp_worker *w, uint32_t index);
+void hold_include_all_databases(struct resp_worker *w);
+int64_t hold_level(const struct resp_worker *w); /* enum config_kv_ack; one has begun */
 /* After a partition was left: the reply depends on this log's end. */
 void hold_note(struct resp_worker *w, struct log *log, int64_t end, bool wrote);
 void hold_add(struct resp_worker *w, struct log *log, int64_t end); /* also if it appears to be committed */

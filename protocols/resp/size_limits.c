@@ -125,7 +125,7 @@ bool exec_claim(struct exec *x, uint64_t bytes)
 
 bool exec_claim_length(struct exec *x, uint64_t from, uint64_t to)
 {
-    if (to >= from + BUDGET_LARGE && !maxmemory_budget_allows(x->w->front, to - from)) {
+    if (to >= from + BUDGET_LARGE && !maxmemory_budget_allows(x->w->front, x->s->db, to - from)) {
         reply_err(&x->r, ERR_NOMEM);
         return false;
     }

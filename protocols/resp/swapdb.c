@@ -1,7 +1,7 @@
 #include "protocols/resp/swapdb.h"
 
 #include "base/mem.h"
-#include "config/config.h"
+#include "config/database_settings.h"
 #include "partition/key_count.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/blocked.h"
@@ -63,11 +63,18 @@ void databases_load(struct resp_front *f)
     set_order(f, order);
 }
 
+uint32_t databases_with_settings(const struct resp_front *f)
+{
+    const struct database_settings *all = config_databases(f->o.config);
+
+    return MAX_OF(all == NULL ? 0 : all->count, f->listener_databases);
+}
+
 uint32_t databases_configured(const struct resp_front *f)
 {
     if (f->o.config == NULL)
         return KV_DATABASES_BASE;
-    return (uint32_t)CONFIG_GET(f->o.config, resp_databases);
+    return MAX_OF((uint32_t)CONFIG_GET(f->o.config, resp_databases), databases_with_settings(f));
 }
 
 bool databases_disabled(const struct resp_front *f)
@@ -81,7 +88,7 @@ uint32_t databases_limit(const struct resp_front *f)
 
     if (!cluster_has_slots(f))
         return databases_configured(f);
-    return sharded < KV_DATABASES_BASE ? sharded : MAX_OF(sharded, databases_configured(f));
+    return MAX_OF(sharded, sharded < KV_DATABASES_BASE ? databases_with_settings(f) : databases_configured(f));
 }
 
 uint32_t databases_count(const struct resp_front *f)

@@ -23,6 +23,8 @@ static inline uint32_t database_of(const struct resp_front *f, uint32_t index)
 uint32_t databases_limit(const struct resp_front *f);
 /* The number of selectable databases: that limit, or more if this node has keys beyond it. */
 uint32_t databases_count(const struct resp_front *f);
+/* The highest index that kv.databases or a listener names, plus 1. Every limit is at least that. */
+uint32_t databases_with_settings(const struct resp_front *f);
 /* resp.databases, or its default. */
 uint32_t databases_configured(const struct resp_front *f);
 /* Cluster mode with one database, where Redis has special error messages. */

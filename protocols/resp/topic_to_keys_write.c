@@ -88,7 +88,7 @@ static int apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write
     if (!log_store_engine_may_grow(f->o.store, ENGINE_KEYS))
         return ERR_NOSPACE;
     /* A large value counts twice, because it is also copied to the log. */
-    if (resp_is_out_of_memory(f) || (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)))
+    if (resp_is_out_of_memory(f, kv->db) || (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)))
         return ERR_NOMEM;
     err = store(kv, w);
     if (err != 0)

@@ -19,6 +19,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/replication/propagate.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/scripting/script.h"
 
 /* A key watched already is not watched again, as far as that is found quickly; twice does no harm. */
@@ -233,7 +234,7 @@ static void end_pieces(struct session *s)
         return;
     s->exec_reply = NULL;
     partitions_set_paused(f->o.partitions, PAUSED_LONG_TRANSACTION, false);
-    if (partitions_exceed_memory(f->o.partitions)) /* no eviction starts during the pause */
+    if (config_databases(f->o.config) != NULL || partitions_exceed_memory(f->o.partitions, MEMORY_POOL_SHARED)) /* no eviction starts during the pause */
         maxmemory_enforce(f);
     conn_let_go(s->c);
     buf_fini(&s->tx->reply);
@@ -349,8 +350,19 @@ uint32_t transaction_database(const struct session *s)
     int64_t index;
 
     if (s->in_multi && s->tx != NULL && s->tx->last_select != 0 && slice_to_i64(s->tx->queue[s->tx->last_select - 1].argv[1], &index))
-        return (uint32_t)index;
+        return session_is_bound(s) ? session_database(s) : (uint32_t)index;
     return session_database(s);
+}
+
+void transaction_encode_queue(const struct session *s, struct buf *out)
+{
+    for (uint32_t i = 0; s->tx != NULL && i < s->tx->count; i++) {
+        const struct queued *q = &s->tx->queue[i];
+
+        buf_put_be32(out, q->argc);
+        for (uint32_t k = 0; k < q->argc; k++)
+            buf_put_lslice(out, q->argv[k]);
+    }
 }
 
 void transaction_fail(struct session *s)

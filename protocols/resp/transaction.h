@@ -42,6 +42,8 @@ uint64_t transaction_bytes(const struct session *s); /* of the queued commands *
 uint32_t transaction_watch_count(const struct session *s);
 /* The index of the database that will be selected after the queued commands. */
 uint32_t transaction_database(const struct session *s);
+/* Appends each queued command as be32 count | lslice argument... */
+void transaction_encode_queue(const struct session *s, struct buf *out);
 /* A command could not be queued: EXEC will answer EXECABORT. */
 void transaction_fail(struct session *s);
 /* Whether a command is queued after MULTI rather than run. */

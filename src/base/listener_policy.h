@@ -22,9 +22,16 @@ struct listener_policy {
     uint8_t certificate_users, anonymous, users;
     uint8_t trust_loopback, tokens, protected_mode;
     uint8_t refused_mechanisms; /* bits */
+    uint8_t is_bound, database; /* its Redis clients are bound to this database */
     char name[LISTENER_NAME_MAX + 1];
     char loopback_users[LISTENER_USERS_MAX + 1]; /* joined by + */
 };
+
+/* The index of its database plus 1, or 0. */
+static inline uint16_t listener_policy_binding(const struct listener_policy *p)
+{
+    return p->is_bound ? p->database + 1 : 0;
+}
 
 static inline bool listener_policy_allows(const struct listener_policy *p, unsigned mechanism)
 {

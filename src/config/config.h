@@ -49,6 +49,7 @@ enum config_guest { CONFIG_GUEST_LOCAL, CONFIG_GUEST_OPEN };
 #define CONFIG_FIELD_LIST(s, n) struct config_list s##_##n;
 #define CONFIG_FIELD_LISTEN(s, n) struct config_list s##_##n;
 #define CONFIG_FIELD_ADVERTISE(s, n) char *s##_##n;
+#define CONFIG_FIELD_DATABASES(s, n) int64_t s##_##n;
 #define CONFIG_FIELD_ENUM_(s, n) int64_t s##_##n;
 /* ENUM("words") pastes to CONFIG_FIELD_ENUM("words"), which gives the macro that takes the names. */
 #define CONFIG_FIELD_ENUM(words) CONFIG_FIELD_ENUM_
@@ -119,7 +120,7 @@ void config_print(const struct config *cfg, bool defaults, struct buf *out);
 struct config_option {
     const char *section, *name;
     const char *type;  /* "bool", "int", "number", "bytes", "duration", "string", "path", "secret", "list",
-                          "addresses", "address", "word" */
+                          "addresses", "address", "word", "settings" */
     const char *words; /* of a word option: "none leader quorum" */
     const char *def, *help;
     bool reloadable;

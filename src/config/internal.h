@@ -21,6 +21,7 @@ enum option_type {
     OPT_LISTEN,
     OPT_ADVERTISE,
     OPT_ENUM,
+    OPT_DATABASES,
 };
 
 struct option {

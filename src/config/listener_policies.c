@@ -62,6 +62,17 @@ static const char *read_mechanisms(struct slice list, struct listener_policy *p)
     return NULL;
 }
 
+static const char *read_database(struct slice value, struct listener_policy *p)
+{
+    int64_t index;
+
+    if (!slice_to_i64(value, &index) || index < 0 || index > UINT8_MAX)
+        return "database takes an index from 0 to 255";
+    p->is_bound = true;
+    p->database = (uint8_t)index;
+    return NULL;
+}
+
 static const char *read_setting(struct slice value, unsigned selector, struct listener_policy *p)
 {
     struct slice name = slice_cut(&value, '=');
@@ -70,6 +81,8 @@ static const char *read_setting(struct slice value, unsigned selector, struct li
         return "a setting must be NAME=VALUE";
     if (slice_eq(name, SLICE_LIT("mechanisms")) && (selector & (RESP | KAFKA | AMQP)))
         return read_mechanisms(value, p);
+    if (slice_eq(name, SLICE_LIT("database")) && (selector & RESP))
+        return read_database(value, p);
     if (slice_eq(name, SLICE_LIT("name")) && (selector & KAFKA)) {
         snprintf(p->name, sizeof(p->name), "%.*s", (int)value.len, (const char *)value.data);
         return value.len > LISTENER_NAME_MAX ? "the name is longer than 64 bytes" : NULL;
@@ -175,6 +188,19 @@ bool config_has_open_listener(const struct config *cfg)
             return true;
     }
     return false;
+}
+
+uint32_t config_listener_databases(const struct config *cfg)
+{
+    uint32_t count = 0;
+
+    for (unsigned i = 0; i < cfg->security_listeners.count; i++) {
+        struct listener_policy p = {0};
+
+        if (read_item(cfg, i, &p) == NULL)
+            count = MAX_OF(count, (uint32_t)listener_policy_binding(&p));
+    }
+    return count;
 }
 
 bool config_is_open(const struct config *cfg)

@@ -13,6 +13,8 @@ struct listener_policy config_policy_of(const struct config *cfg, const char *pr
                                         const char *address);
 /* Whether an item admits remote clients without a login. */
 bool config_has_open_listener(const struct config *cfg);
+/* The highest database that a listener is bound to, plus 1; 0 if none is bound. */
+uint32_t config_listener_databases(const struct config *cfg);
 /* Whether any setting admits remote clients without a login. */
 bool config_is_open(const struct config *cfg);
 

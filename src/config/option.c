@@ -17,6 +17,7 @@
 #define TYPE_LIST OPT_LIST, NULL
 #define TYPE_LISTEN OPT_LISTEN, NULL
 #define TYPE_ADVERTISE OPT_ADVERTISE, NULL
+#define TYPE_DATABASES OPT_DATABASES, NULL
 #define TYPE_ENUM(words) OPT_ENUM, words
 
 #define FIELD_BOOL(s, n) s##_##n
@@ -31,6 +32,7 @@
 #define FIELD_LIST(s, n) s##_##n
 #define FIELD_LISTEN(s, n) s##_##n
 #define FIELD_ADVERTISE(s, n) s##_##n
+#define FIELD_DATABASES(s, n) s##_##n
 #define FIELD_ENUM(words) FIELD_ENUM_
 #define FIELD_ENUM_(s, n) s##_##n
 
@@ -61,7 +63,7 @@ const unsigned option_count = ARRAY_LEN(options);
 static const char *const type_names[] = {
     [OPT_BOOL] = "bool",   [OPT_INT] = "int",          [OPT_FLOAT] = "number",      [OPT_BYTES] = "bytes",
     [OPT_MS] = "duration", [OPT_US] = "duration",      [OPT_STRING] = "string",     [OPT_SECRET] = "secret",
-    [OPT_PATH] = "path",
+    [OPT_PATH] = "path",   [OPT_DATABASES] = "settings",
     [OPT_LIST] = "list",   [OPT_LISTEN] = "addresses", [OPT_ADVERTISE] = "address", [OPT_ENUM] = "word",
 };
 

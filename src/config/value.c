@@ -13,6 +13,7 @@
 #include "base/ip_network.h"
 #include "base/mem.h"
 #include "base/slice.h"
+#include "config/database_settings.h"
 #include "config/internal.h"
 #include "config/size.h"
 #include "config/variable.h"
@@ -368,6 +369,7 @@ static int parse_commas(const struct option *o, const char *text, union value *r
 
 int value_parse(const struct option *o, const char *text, union value *ret, struct buf *why)
 {
+    const struct database_settings *databases = NULL;
     union value v = {0};
     int err;
 
@@ -402,6 +404,10 @@ int value_parse(const struct option *o, const char *text, union value *ret, stru
     case OPT_LIST:
     case OPT_LISTEN:
         err = parse_commas(o, text, &v, why);
+        break;
+    case OPT_DATABASES:
+        err = database_settings_parse(text, &databases, why);
+        v.i = (int64_t)(uintptr_t)databases;
         break;
     case OPT_PATH:
         err = check_text(o, text, why);
@@ -496,6 +502,9 @@ void value_print(const struct option *o, const union value *v, struct buf *out)
         for (unsigned i = 0; i < v->list.count; i++)
             buf_printf(out, "%s%s", i == 0 ? "" : ",", v->list.items[i]);
         break;
+    case OPT_DATABASES:
+        buf_put_str(out, v->i == 0 ? "" : ((const struct database_settings *)(uintptr_t)v->i)->text);
+        break;
     case OPT_SECRET:
         buf_put_str(out, v->s[0] == '\0' ? "" : "(hidden)");
         break;
@@ -550,7 +559,7 @@ union value value_load(const struct option *o, const struct config *cfg)
     else if (o->type == OPT_FLOAT)
         v.f = *(const double *)field;
     else
-        v.i = __atomic_load_n((const int64_t *)field, __ATOMIC_RELAXED);
+        v.i = __atomic_load_n((const int64_t *)field, __ATOMIC_ACQUIRE);
     return v;
 }
 
@@ -566,7 +575,7 @@ void value_store_only(const struct option *o, struct config *cfg, union value v)
     else if (o->type == OPT_FLOAT)
         *(double *)field = v.f;
     else
-        __atomic_store_n((int64_t *)field, v.i, __ATOMIC_RELAXED);
+        __atomic_store_n((int64_t *)field, v.i, __ATOMIC_RELEASE);
     if (is_text(o) || is_list(o))
         value_fini(o, &old);
 }

@@ -245,7 +245,7 @@ static void read_value(struct reading *r, unsigned index, yaml_event_t *e)
         (strcmp(text, "~") == 0 || strcmp(text, "null") == 0))
         text[0] = '\0';
     if (text[0] == '\0' && !list && o->type != OPT_STRING && o->type != OPT_SECRET &&
-        o->type != OPT_ADVERTISE && !(o->type == OPT_PATH && o->min == 0)) {
+        o->type != OPT_ADVERTISE && o->type != OPT_DATABASES && !(o->type == OPT_PATH && o->min == 0)) {
         complain(r, line, "%s has no value; leave the line out for the default, %s", o->full, o->def);
     } else {
         union value v = {0};

@@ -639,6 +639,8 @@ void conn_run_resumes(struct worker *w)
         }
         if (c->eof && !c->half_closes)
             conn_close_soon(&c->pub, ERR_CLOSED);
+        else if (c->eof) /* the input may have ended before conn_switch */
+            c->pub.ops->hangup(&c->pub);
         else
             start_reading(c);
     }

@@ -3,7 +3,10 @@
 #ifndef GM_IO_CONN_RELAY_H
 #define GM_IO_CONN_RELAY_H
 
+#include "base/listener_policy.h"
 #include "io/conn.h"
+
+#define CONN_ORIGIN_CONSOLE "console:0" /* as conn_origin.local */
 
 /* A client, as the node that accepted its connection sees it. */
 struct conn_origin {
@@ -13,6 +16,8 @@ struct conn_origin {
     char peer[128];        /* conn_peer_text */
     char local[128];       /* conn_local_text */
     char certificate[256]; /* conn_peer_certificate_name; "" if there is none */
+    bool has_session;      /* that node has served it so far, and sends the session's state first */
+    struct listener_policy policy; /* with a session: of the listener that accepted it */
 };
 
 /* Fills in everything but node_id. */
@@ -25,7 +30,7 @@ const struct conn_origin *conn_get_origin(const struct conn *c); /* borrowed; NU
  * called. If `open` fails, returns its error and keeps the old callbacks. */
 int conn_switch(struct conn *c, const struct conn_ops *ops, void *arg);
 
-/* The end of the peer's input calls `hangup` and leaves the connection open. `input` must always consume
+/* The end of the peer's input calls `hangup`, perhaps repeatedly, and leaves the connection open. `input` must always consume
  * everything. */
 void conn_allow_half_close(struct conn *c);
 /* Shuts down the sending side after the pending output. Input continues. */

@@ -124,7 +124,7 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
     }
     kv_ref_find_hashed(kv, e->db, e->name, hash, &r);
     if (r.e != NULL)
-        entry_use(r.e, kv->apply_clock);
+        entry_use(r.e, kv_apply_clock(kv, e->db));
     kv_ref_touch(&r);
     switch (e->kind) {
     case EFFECT_KV_DEL:

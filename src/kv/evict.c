@@ -44,8 +44,11 @@ uint32_t kv_entry_note_use(struct kv_ctx *c, struct kv_entry *e)
 {
     uint32_t count, factor = __atomic_load_n(&c->kv->forms->lfu_log_factor, __ATOMIC_RELAXED);
 
-    if (!kv_counts_uses(c->kv))
+    if (!kv_counts_uses(c->kv, c->db)) {
+        if (c->uses != KV_USES_UNTOLD && e != NULL)
+            entry_use(e, entry_clock(c->now_ms));
         return entry_clock(c->now_ms);
+    }
     if (c->uses == KV_USES_UNTOLD || e == NULL)
         return count_word(c->now_ms, COUNT_NEW);
     count = count_now(c, e);
@@ -56,25 +59,31 @@ uint32_t kv_entry_note_use(struct kv_ctx *c, struct kv_entry *e)
     return count_word(c->now_ms, COUNT_NEW);
 }
 
-void kv_set_policy(struct kv *kv, enum kv_policy policy)
+void kv_set_counting(struct kv *kv, const struct kv_db_set *dbs)
 {
-    __atomic_store_n(&kv->counting, policy == KV_ALLKEYS_LFU || policy == KV_VOLATILE_LFU, __ATOMIC_RELAXED);
+    uint64_t any = 0;
+
+    for (size_t i = 0; i < ARRAY_LEN(dbs->words); i++) {
+        __atomic_store_n(&kv->counting_dbs.words[i], dbs->words[i], __ATOMIC_RELAXED);
+        any |= dbs->words[i];
+    }
+    __atomic_store_n(&kv->counting, any != 0, __ATOMIC_RELAXED);
 }
 
 void kv_set_apply_time(struct kv *kv, int64_t now_ms)
 {
-    kv->apply_clock = kv_counts_uses(kv) ? 0 : entry_clock(now_ms);
+    kv->apply_clock = entry_clock(now_ms);
 }
 
 bool kv_ctx_ready(struct kv_ctx *c)
 {
-    c->uses = kv_counts_uses(c->kv) ? KV_USES_COUNTED : KV_USES_TIMED;
+    c->uses = __atomic_load_n(&c->kv->counting, __ATOMIC_RELAXED) ? KV_USES_COUNTED : KV_USES_TIMED;
     return c->kv->walking;
 }
 
-bool kv_counts_uses(const struct kv *kv)
+bool kv_counts_uses(const struct kv *kv, uint32_t db)
 {
-    return __atomic_load_n(&kv->counting, __ATOMIC_RELAXED);
+    return db < KV_DATABASES && (__atomic_load_n(&kv->counting_dbs.words[db / 64], __ATOMIC_RELAXED) >> db % 64 & 1);
 }
 
 /* Looks up a key without counting an access. */
@@ -103,7 +112,7 @@ void kv_key_set_frequency(struct kv_ctx *c, struct slice key, uint32_t count)
 {
     struct kv_ref r;
 
-    if (kv_counts_uses(c->kv) && find_no_touch(c, key, &r))
+    if (kv_counts_uses(c->kv, c->db) && find_no_touch(c, key, &r))
         entry_use(r.e, count_word(c->now_ms, MIN_OF(count, (uint32_t)COUNT_MAX)));
 }
 
@@ -115,7 +124,7 @@ int kv_key_idle(struct kv_ctx *c, struct slice key, int64_t *ret_s)
     if (!find_no_touch(c, key, &r))
         return ERR_NOT_FOUND;
     used = entry_used(r.e);
-    *ret_s = used == 0 || kv_counts_uses(c->kv)
+    *ret_s = used == 0 || kv_counts_uses(c->kv, c->db)
                  ? -1
                  : (int64_t)((entry_clock(c->now_ms) - used) >> 8) * 1024 / 1000;
     return 0;
@@ -128,7 +137,7 @@ void kv_key_set_idle(struct kv_ctx *c, struct slice key, int64_t idle_s)
 
     idle_s = MIN_OF(MIN_OF(idle_s, max_s), c->now_ms / 1000);
     /* Round up to whole clock ticks, so that the reported idle time is never lower. */
-    if (!kv_counts_uses(c->kv) && find_no_touch(c, key, &r))
+    if (!kv_counts_uses(c->kv, c->db) && find_no_touch(c, key, &r))
         entry_use(r.e, entry_clock(c->now_ms - MIN_OF((idle_s * 1000 + 1023) / 1024 * 1024, c->now_ms)));
 }
 
@@ -158,19 +167,28 @@ static uint64_t score(const struct kv_ctx *c, enum kv_policy policy, const struc
     return 0;
 }
 
+/* The evictable keys of a database. */
+static const struct table *candidates(const struct kv *kv, const struct kv_eviction *how, uint32_t db)
+{
+    const struct kv_db *d =
+        how->policy == KV_NOEVICTION || kv_db_set_has(&how->spared, db) ? &kv_db_unused : kv_db_at(kv, db);
+
+    return kv_policy_spares(how->policy) ? &d->expires : &d->keys;
+}
+
 /* Visits a random bucket of evictable keys, or all of a small table, and sets c->db to its database. Returns
  * false if no key is evictable. */
-static bool visit_some(struct kv_ctx *c, enum kv_policy policy, table_visit_fn *visit, void *arg)
+static bool visit_some(struct kv_ctx *c, const struct kv_eviction *how, table_visit_fn *visit, void *arg)
 {
-    bool volatile_only = kv_policy_spares(policy);
-    uint64_t all = policy == KV_NOEVICTION ? 0 : volatile_only ? c->kv->expires : c->kv->keys, at;
+    uint64_t all = 0, at;
 
+    for (uint32_t db = 0; db < KV_DATABASES; db = kv_db_next(c->kv, db))
+        all += candidates(c->kv, how, db)->count;
     if (all == 0)
         return false;
     at = rand_below(c->rand, all);
     for (c->db = 0; c->db < KV_DATABASES; c->db = kv_db_next(c->kv, c->db)) {
-        const struct kv_db *d = kv_db_at(c->kv, c->db);
-        const struct table *t = volatile_only ? &d->expires : &d->keys;
+        const struct table *t = candidates(c->kv, how, c->db);
 
         if (at >= t->count) {
             at -= t->count;
@@ -205,12 +223,12 @@ static void sample_score(void *entry, void *arg)
     s->seen++;
 }
 
-uint32_t kv_evict_sample(struct kv_ctx *c, enum kv_policy policy, uint64_t *ret, uint32_t max)
+uint32_t kv_evict_sample(struct kv_ctx *c, const struct kv_eviction *how, uint64_t *ret, uint32_t max)
 {
-    struct sample s = {.c = c, .policy = policy, .max = max, .ret = ret};
+    struct sample s = {.c = c, .policy = how->policy, .max = max, .ret = ret};
     uint32_t db = c->db;
 
-    for (uint32_t tries = 8 * max; tries > 0 && s.seen < max && visit_some(c, policy, sample_score, &s);
+    for (uint32_t tries = 8 * max; tries > 0 && s.seen < max && visit_some(c, how, sample_score, &s);
          tries--)
         ;
     c->db = db;
@@ -284,6 +302,7 @@ static void evict(struct kv_ctx *c, struct slice key, const struct kv_entry *e)
     if (kv->o.lapsed != NULL)
         kv->o.lapsed(kv->o.lapsed_arg, c->db, key, KV_LAPSE_EVICTED);
     kv_ref_remove(&r);
+    r.db->evicted++;
     kv->evicted_total++;
 }
 
@@ -295,7 +314,7 @@ static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
     uint64_t before = *now, freed;
 
     kv_value_begin(kv);
-    while (f->n != 0 && kv_bytes_with_derived(kv, before - *now) < bytes && f->names < NAMES_MAX) {
+    while (f->n != 0 && kv_bytes_with_derived(kv, c->db, before - *now) < bytes && f->names < NAMES_MAX) {
         const struct kv_entry *e = take_best(f, c->rand);
         struct slice key = entry_key(e);
 
@@ -310,24 +329,24 @@ static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
         effect_add(c->fx, EFFECT_KV_DEL_MANY, c->db, SLICE_NONE, buf_slice(&kv->value));
     kv_value_done(kv);
     /* The derived data follows a moment later. Counting it until then would evict more keys. */
-    freed = kv_bytes_with_derived(kv, before - *now);
+    freed = kv_bytes_with_derived(kv, c->db, before - *now);
     kv->derived_bytes -= freed - (before - *now);
     return freed;
 }
 
-uint64_t kv_evict(struct kv_ctx *c, enum kv_policy policy, uint64_t bar, uint32_t looks, uint64_t bytes)
+uint64_t kv_evict(struct kv_ctx *c, const struct kv_eviction *how, uint64_t bar, uint32_t looks, uint64_t bytes)
 {
     struct find f;
     uint32_t db = c->db;
     uint64_t freed = 0;
 
     f.c = c;
-    f.policy = policy;
+    f.policy = how->policy;
     f.bar = bar;
     f.names = 0;
     for (; looks > 0 && freed < bytes && f.names < NAMES_MAX; looks--) {
         f.n = 0;
-        if (!visit_some(c, policy, add_candidate, &f))
+        if (!visit_some(c, how, add_candidate, &f))
             break;
         score_candidates(&f);
         freed += evict_found(c, &f, bytes - freed);

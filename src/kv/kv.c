@@ -246,7 +246,7 @@ static void count_entry(const struct kv_ref *r, const struct kv_entry *e, int si
 void kv_ref_insert(struct kv_ref *r, struct kv_entry *e)
 {
     DCHECK(r->e == NULL);
-    entry_use(e, r->clock != 0 ? r->clock : r->kv->apply_clock);
+    entry_use(e, r->clock != 0 ? r->clock : kv_apply_clock(r->kv, r->db_index));
     table_insert(&r->db->keys, r->hash, e);
     if (e->flags & ENTRY_TTL)
         table_insert(&r->db->expires, r->hash, e);

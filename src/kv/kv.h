@@ -386,14 +386,34 @@ static inline bool kv_policy_spares(enum kv_policy policy)
 {
     return policy == KV_VOLATILE_LRU || policy == KV_VOLATILE_LFU || policy == KV_VOLATILE_RANDOM || policy == KV_VOLATILE_TTL;
 }
-/* The ripeness of up to `max` random keys, which compares among the keyspaces of a node; returns how many. */
-uint32_t kv_evict_sample(struct kv_ctx *c, enum kv_policy policy, uint64_t *ret, uint32_t max);
-/* Removes keys at least as ripe as `bar` until so many bytes are free, in up to `looks` random places of a few keys each. Returns what is free now. */
-uint64_t kv_evict(struct kv_ctx *c, enum kv_policy policy, uint64_t bar, uint32_t looks, uint64_t bytes);
-/* Entries know from now on what the policy needs: how often a key is used, or when it was last. What they know already is taken for the other until
- * then, as in Redis. Any thread. */
-void kv_set_policy(struct kv *kv, enum kv_policy policy);
-bool kv_counts_uses(const struct kv *kv);
+struct kv_db_set {
+    uint64_t words[KV_DATABASES / 64];
+};
+static inline bool kv_db_set_has(const struct kv_db_set *s, uint32_t db)
+{
+    return db < KV_DATABASES && (s->words[db / 64] >> db % 64 & 1);
+}
+static inline void kv_db_set_add(struct kv_db_set *s, uint32_t db)
+{
+    s->words[db / 64] |= UINT64_C(1) << db % 64;
+}
+/* Which keys may be evicted, and in which order. */
+struct kv_eviction {
+    enum kv_policy policy;
+    struct kv_db_set spared; /* databases that lose no key */
+};
+/* The scores of up to `max` random keys, which are comparable among the keyspaces of a node. Returns how many. */
+uint32_t kv_evict_sample(struct kv_ctx *c, const struct kv_eviction *how, uint64_t *ret, uint32_t max);
+/* Evicts keys with a score of at least `bar` from up to `looks` random buckets, until `bytes` are free. Returns the freed bytes. */
+uint64_t kv_evict(struct kv_ctx *c, const struct kv_eviction *how, uint64_t bar, uint32_t looks, uint64_t bytes);
+static inline bool kv_policy_counts_uses(enum kv_policy policy)
+{
+    return policy == KV_ALLKEYS_LFU || policy == KV_VOLATILE_LFU;
+}
+/* The keys of these databases record how often they are used, and the others when. As in Redis, a key keeps what it has
+ * recorded until its next use. One thread at a time, without the lock. */
+void kv_set_counting(struct kv *kv, const struct kv_db_set *dbs);
+bool kv_counts_uses(const struct kv *kv, uint32_t db);
 /* The seconds since a key was used last; ERR_NOT_FOUND. *ret -1: not since it was loaded, or uses are counted. */
 int kv_key_idle(struct kv_ctx *c, struct slice key, int64_t *ret_s);
 void kv_key_set_idle(struct kv_ctx *c, struct slice key, int64_t idle_s); /* if it is there */
@@ -431,6 +451,11 @@ struct kv_memory {
     uint64_t outbox;
     uint64_t internal; /* the rest of KV_DB_INTERNAL */
 };
+struct kv_db_usage {
+    uint64_t bytes; /* database 0 includes the search indexes */
+    uint64_t keys, expires, evicted;
+};
+struct kv_db_usage kv_db_usage(const struct kv *kv, uint32_t db);
 /* False, and *ret is not set, when the entries take what they took at the last call. Cheap enough for every write. */
 bool kv_memory_changed(struct kv *kv, struct kv_memory *ret);
 /* Keys that effects change from now on count as used at this time, so that a replica knows their age after a failover. 0: they do not. */

@@ -33,13 +33,11 @@ uint64_t kv_derived_bytes(const struct kv *kv)
     return kv->derived_bytes;
 }
 
-uint64_t kv_bytes_with_derived(const struct kv *kv, uint64_t bytes)
+uint64_t kv_bytes_with_derived(const struct kv *kv, uint32_t db, uint64_t bytes)
 {
-    uint64_t before = bytes;
+    uint64_t before = bytes + kv->first.bytes;
 
-    if (kv->derived_bytes == 0 || bytes == 0)
+    if (db != 0 || kv->derived_bytes == 0 || bytes == 0)
         return bytes;
-    for (const struct kv_db *d = &kv->first; d != NULL && d->number < KV_DATABASES; d = d->next)
-        before += d->bytes;
     return bytes + (uint64_t)((double)kv->derived_bytes * ((double)bytes / (double)before));
 }

@@ -28,6 +28,7 @@ struct kv_db {
     struct due_heap timed_due;
     struct kv_db *next; /* owned: the next higher database that was ever used */
     uint32_t number;
+    uint64_t evicted; /* like the two above, it stays in a swap */
 };
 
 struct kv {
@@ -36,7 +37,7 @@ struct kv {
     struct list ready; /* blocked.c: of struct kv_name */
     bool walking;      /* a snapshot walk runs: tables do not shrink (P18) */
     bool walk_restart; /* asks it to begin anew */
-    bool counting;     /* atomic: entries know how often they are used, not when (evict.c) */
+    bool counting;     /* atomic: counting_dbs is not empty */
     struct kv_db first; /* database 0 */
     struct kv_options o;
     struct kv_tap *tap; /* borrowed; NULL: none */
@@ -50,6 +51,7 @@ struct kv {
     uint64_t timed;         /* hashes with fields that have a time to live */
     uint32_t apply_clock;   /* kv_set_apply_time, as entries keep it */
     bool reports_events;    /* replica_events.c */
+    struct kv_db_set counting_dbs; /* atomic: kv_set_counting */
     /* memory_usage.c */
     uint64_t outbox_bytes;   /* not part of its database's `bytes` */
     uint64_t derived_bytes;  /* observer.h */
@@ -169,7 +171,12 @@ void kv_ref_find(struct kv *kv, uint32_t db, struct slice key, struct kv_ref *re
 void kv_ref_find_hashed(struct kv *kv, uint32_t db, struct slice key, uint64_t hash, struct kv_ref *ret);
 /* The use of a command's key where uses are counted, or not told; e may be NULL. What a new entry knows of its use: evict.c. */
 uint32_t kv_entry_note_use(struct kv_ctx *c, struct kv_entry *e);
-/* The same, of a command's key. */
+/* The last use of an entry that an effect changes; 0: unknown. */
+static inline uint32_t kv_apply_clock(const struct kv *kv, uint32_t db)
+{
+    return GM_UNLIKELY(__atomic_load_n(&kv->counting, __ATOMIC_RELAXED)) && kv_counts_uses(kv, db) ? 0 : kv->apply_clock;
+}
+/* kv_ref_find for a command's key, which counts as used. */
 static inline void kv_ref_look_up(struct kv_ctx *c, struct slice key, struct kv_ref *ret)
 {
     bool known = key.data == c->known.data && key.len == c->known.len && key.len != 0;
@@ -226,7 +233,7 @@ void kv_blocked_gone_all(struct kv *kv, uint32_t db);                /* blocked.
 void kv_observe_key(const struct kv *kv, uint32_t db, struct slice key);
 void kv_observe_database(const struct kv *kv, uint32_t db);
 /* Estimates the memory that is freed, with their derived data, by entries of this size that were just removed. */
-uint64_t kv_bytes_with_derived(const struct kv *kv, uint64_t bytes);
+uint64_t kv_bytes_with_derived(const struct kv *kv, uint32_t db, uint64_t bytes);
 /* change_hook.c; called while there is a tap */
 void kv_tap_writing(struct kv *kv, uint32_t db, struct slice key);
 void kv_tap_lapsing(struct kv *kv, uint32_t db, struct slice key, enum kv_lapse how);

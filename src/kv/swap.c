@@ -27,6 +27,7 @@ static void set_contents(struct kv_db *d, struct kv_db contents)
 {
     contents.next = d->next;
     contents.number = d->number;
+    contents.evicted = d->evicted;
     *d = contents;
 }
 

@@ -173,7 +173,9 @@ int partitions_new(const struct partitions_options *options, struct partitions *
     ps->all = partition_array_new(sizeof(ps->all[0]));
     partitions_grow(ps, options->count);
     partitions_set_slots(ps, options->count, NULL);
-    partitions_limit_memory(ps, UINT64_MAX);
+    for (uint32_t pool = 0; pool < MEMORY_POOLS; pool++)
+        ps->pools[pool].limit = UINT64_MAX;
+    partitions_limit_memory(ps, MEMORY_POOL_SHARED, UINT64_MAX);
     log_store_set_cut(options->store, cut_begin, cut_end, ps);
     *ret = ps;
     return 0;
@@ -627,7 +629,7 @@ int partition_leave(struct partition_guard *g)
     if (!batch_is_empty(g->fx.batch)) {
         if (GM_UNLIKELY(p->expiry_behind))
             partition_expire_along(g);
-        if (GM_UNLIKELY(ALOADX(&p->ps->evict_owed) > 0))
+        if (GM_UNLIKELY(ALOADX(&p->ps->pools[pool_of(p->ps, g->kv.db)].owed) > 0))
             partition_evict_along(g);
         if (GM_UNLIKELY(ALOADX(&p->ps->tapper) != NULL) && !g->keys_reserved)
             kv_tap_leave(p->kv);

@@ -267,10 +267,6 @@ int partition_error(const struct partition *p);                  /* why it faile
 /* Changes whenever what was done in memory is taken back. Who was given something under the lock, and answers later, compares it under the lock. */
 uint32_t partition_cuts(const struct partition *p);
 
-/* ---- eviction ------------------------------------------------------------------------------------------------------------------------------------------ */
-/* To be told several times a second: the node has so many bytes more than it may, 0: none. Keys go by the policy until it has not; false: none may go, or none has to. Any thread. */
-bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t over);
-
 /* ---- snapshots ------------------------------------------------------------------------------------------------------------------------------------------ */
 /* For tests: every partition that is led here forgets its memory and builds it anew from its snapshot and log, while its clients wait. Background. */
 int partitions_reload(struct partitions *ps);

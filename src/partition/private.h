@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/futex_lock.h"
 #include "base/slots.h"
+#include "partition/memory_accounting.h"
 #include "partition/cache_private.h"
 #include "partition/partition.h"
 #include "partition/pause.h"
@@ -33,9 +34,28 @@ struct parking {
 };
 
 /* memory_accounting.c; all atomic */
+struct database_memory {
+    struct kv_db_usage now; /* as last seen under the lock */
+    uint64_t charged;       /* twice its part of a pool's led_bytes; plus 1 if that pool is its own */
+};
+
 struct partition_memory {
     struct kv_memory now; /* as last seen under the lock */
     uint64_t reported_keys, reported_internal, reported_led; /* its part of the node's totals */
+    struct database_memory first; /* database 0; its `now` is set only if there are others */
+    struct database_memory *others; /* owned, by database; NULL while only database 0 has been used */
+    uint32_t others_end;            /* the highest database that has been used, plus 1 */
+};
+
+/* evict.c and memory_accounting.c; all atomic */
+struct memory_pool {
+    uint32_t policy; /* enum kv_policy */
+    int64_t owed;    /* bytes above the limit */
+    uint64_t bar;    /* the score from which keys are evicted */
+    uint64_t limit;
+    char padding[64]; /* every write reads the fields above */
+    int64_t led_bytes;
+    char more_padding[56];
 };
 
 #define FLOW_WINDOW_BYTES (512u << 10)
@@ -230,17 +250,22 @@ struct partitions {
     uint64_t outbox_bound;
 
     /* evict.c; all atomic */
-    uint32_t evict_policy; /* enum kv_policy */
-    int64_t evict_owed;    /* bytes that are too many */
-    uint64_t evict_bar;    /* how ripe a key has to be to go */
     _Atomic uint64_t evict_requested, evict_served; /* partitions_take_eviction_request */
-    bool evict_woken;      /* the thread was woken, and has not begun its round */
+    bool evict_woken;       /* the thread was woken, and has not begun its round */
+    uint32_t pools_version; /* odd while policies or pools change */
+    uint32_t pools_applied; /* so many partitions know the policies */
+    struct kv_db_set own_pools;
+    bool has_own_pool[MEMORY_POOLS]; /* the same, by database */
 
     /* memory_accounting.c; all atomic */
-    uint64_t led_limit, report_step;
-    char padding[64]; /* every write reads the fields above */
-    int64_t led_bytes;
+    uint64_t report_step;
+    struct memory_pool pools[MEMORY_POOLS];
 };
+
+static inline uint32_t pool_of(const struct partitions *ps, uint32_t db)
+{
+    return GM_UNLIKELY(__atomic_load_n(&ps->has_own_pool[db], __ATOMIC_RELAXED)) ? db : MEMORY_POOL_SHARED;
+}
 
 /* lock.c */
 void parking_init(struct parking *k, struct partitions *ps, struct partition *p);
@@ -383,14 +408,16 @@ void batch_put_key_effects(const struct batch_builder *b, struct buf *out);
 /* memory_accounting.c */
 void partition_note_memory(struct partition *p); /* under the lock */
 void partition_release_memory(struct partition *p);
+uint32_t partition_databases_end(const struct partition *p); /* no database from here on has been used */
+struct kv_db_usage partition_database_usage(const struct partition *p, uint32_t db);
 
 /* replica_lag_throttle.c */
 void partition_flow_next_window(struct partition *p); /* under the lock */
 
 /* evict.c */
-/* So many bytes are too many. Any thread, also under a partition's lock. */
-void partitions_start_eviction(struct partitions *ps, uint64_t over);
-/* Before a writer's batch is appended, while the node has too much in memory. */
+/* The pool exceeds its limit by `over`. Any thread, also under a partition's lock. */
+void partitions_start_eviction(struct partitions *ps, uint32_t pool, uint64_t over);
+/* Before a writer's batch is appended, while the pool of its database exceeds its limit. */
 void partition_evict_along(struct partition_guard *g);
 /* Of the thread of the partitions. True: there is still too much, and keys that may go. */
 bool partitions_evict_round(struct partitions *ps, bool waits);

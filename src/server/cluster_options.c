@@ -24,6 +24,7 @@
 #include "cluster/topology/settings.h"
 #include "cluster/topology/settings_change.h"
 #include "config/change.h"
+#include "config/database_settings.h"
 #include "partition/standby.h"
 #include "protocols/resp/primary/shared_parameters.h"
 #include "server/internal.h"
@@ -34,7 +35,7 @@
 #define KV_ACK "kv.ack"
 #define KV_ACK_MIGRATED "migrated.kv.ack" /* set once the stored kv.ack is not a former default */
 
-enum { VALUE_MAX = 64, NODE_OPTION_MAX = 128, INIT_RETRY_US = 5000000 };
+enum { NAME_SIZE = 64, VALUE_MAX = CONFIG_DATABASES_TEXT_MAX + 1, NODE_OPTION_MAX = 128, INIT_RETRY_US = 5000000 };
 
 /* Formats the cluster-wide value; false if it is unset. Two options have dedicated topology fields. */
 static bool cluster_value(const struct topology *v, const char *name, char text[VALUE_MAX])
@@ -58,10 +59,10 @@ static bool has_own_field(const char *name)
     return strcmp(name, FACTOR) == 0 || strcmp(name, MIN_INSYNC) == 0;
 }
 
-static void name_option(unsigned index, struct config_option *ret, char name[VALUE_MAX])
+static void name_option(unsigned index, struct config_option *ret, char name[NAME_SIZE])
 {
     config_option_at(index, ret);
-    CHECK(snprintf(name, VALUE_MAX, "%s.%s", ret->section, ret->name) < VALUE_MAX);
+    CHECK(snprintf(name, NAME_SIZE, "%s.%s", ret->section, ret->name) < NAME_SIZE);
 }
 
 /* ---- adopting ---- */
@@ -114,7 +115,7 @@ void server_adopt_options(struct server *s)
     v = topology_pin(s->topology);
     for (unsigned i = 0; i < config_option_count(); i++) {
         struct config_option o;
-        char name[VALUE_MAX];
+        char name[NAME_SIZE];
 
         name_option(i, &o, name);
         if (o.shared)
@@ -203,7 +204,7 @@ void server_follow_shared(struct server *s)
         s->internal->shared_settled_us = now;
         for (unsigned i = 0; i < config_option_count(); i++) {
             struct config_option o;
-            char name[VALUE_MAX];
+            char name[NAME_SIZE];
 
             name_option(i, &o, name);
             if (o.shared)
@@ -221,6 +222,7 @@ struct encoding {
     struct buf settings;         /* lslices of commands */
     uint32_t factor, min_insync; /* 0: unchanged */
     const char *refused;         /* an option that a standby gets from its source, or NULL */
+    bool needs_upgrade;          /* older nodes would ignore it */
 };
 
 static void encode_option(void *arg, const char *name, const char *value, bool is_shared)
@@ -239,6 +241,7 @@ static void encode_option(void *arg, const char *name, const char *value, bool i
             e->refused = name;
         else if (strcmp(name, KV_ACK) == 0)
             mark_kv_ack_migrated(e->s);
+        e->needs_upgrade |= strcmp(name, "kv.databases") == 0 && e->level < DATABASE_SETTINGS_LEVEL;
         topo_cmd_config_put(&command, slice_str(name), slice_str(value));
     } else {
         snprintf(setting, sizeof(setting), NODE_OPTION, topology_node_id(e->s->topology), name);
@@ -292,6 +295,9 @@ static int encode_change(void *arg, const struct config_change *c, struct slice 
     if (e.refused != NULL) {
         buf_printf(why, "%s: %s\n", e.refused, err_text(ERR_STANDBY));
         err = ERR_STANDBY;
+    } else if (e.needs_upgrade) {
+        buf_put_str(why, "kv.databases cannot be changed until all nodes are upgraded\n");
+        err = ERR_UNSUPPORTED;
     } else if (topo_command_since(out->data[start]) > v->level) {
         buf_put_str(why,
                     "until all nodes are upgraded, a cluster-wide option can only be changed on its own\n");

@@ -4,6 +4,8 @@
 
 #include "server/common/context.h"
 
+enum { FIRST_RESP_LISTENER = 1 }; /* in server.listeners, after the control socket */
+
 /* Before the workers start. */
 int server_open_http(struct server *s);
 int server_open_resp(struct server *s); /* and the control socket */

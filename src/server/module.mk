@@ -12,6 +12,7 @@ libserver_a_SOURCES = \
 	%D%/listeners.c %D%/listeners.h %D%/readiness.c %D%/readiness.h \
 	%D%/no_effect_settings.c %D%/no_effect_settings.h \
 	%D%/out_of_range_db_warning.c %D%/out_of_range_db_warning.h \
+	%D%/database_ports.c %D%/database_ports.h \
 	%D%/node_setting.c %D%/node_setting.h %D%/replica_listeners.c %D%/replica_listeners.h \
 	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \

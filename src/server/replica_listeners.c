@@ -10,19 +10,19 @@
 #include "config/listener_policies.h"
 #include "io/periodic.h"
 #include "protocols/resp/replica_address.h"
+#include "server/database_ports.h"
 #include "server/internal.h"
 #include "server/listeners.h"
 #include "server/node_setting.h"
 
 enum { CHECK_MS = 100, AUTOMATIC_OFFSET = 10000 };
-enum { FIRST_RESP_LISTENER = 1 }; /* after the control socket */
 
 /* Used on worker 0. */
 struct replica_listeners {
     struct server *server; /* borrowed */
     struct io_timer timer;
     bool tried, is_open;
-    struct node_setting setting;
+    struct node_setting setting, database_ports;
 };
 
 /* An advertised address suggests a port mapping, which would lack the new port. Without logins, a firewall
@@ -98,9 +98,10 @@ static void check(struct worker *w, struct io_timer *t)
     if (offset != 0 && rl->is_open)
         snprintf(value, sizeof(value), "%u", offset);
     replica_address_enable(s->resp, rl->is_open ? offset : 0);
-    if (server_has_majority(s))
-        node_setting_publish(&rl->setting, s->topology,
-                             replica_offset_setting(topology_node_id(s->topology), name), value);
+    if (!server_has_majority(s))
+        return;
+    node_setting_publish(&rl->setting, s->topology, replica_offset_setting(topology_node_id(s->topology), name), value);
+    database_ports_publish(s, &rl->database_ports);
 }
 
 void replica_listeners_start(struct server *s)
@@ -126,5 +127,6 @@ void replica_listeners_free(struct server *s)
     if (s->internal->replicas == NULL)
         return;
     node_setting_fini(&s->internal->replicas->setting);
+    node_setting_fini(&s->internal->replicas->database_ports);
     mem_free(s->internal->replicas);
 }

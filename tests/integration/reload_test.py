@@ -302,6 +302,7 @@ OF_METRICS = ["http.metrics_objects"]  # ops/metrics_test.py
 OF_UPLOADS = ["s3.upload_rate"]  # s3/client_test.py
 OF_UPLOADS += ["s3.deletion_grace"]  # s3/tiering_test.py
 OF_THE_LAYOUT = ["resp.mode"]  # resp/mode_change_test.py
+OF_THE_LAYOUT += ["resp.forward_writes", "kv.databases"]  # resp/any_address_test.py, resp/database_settings_test.py
 OF_CACHE_MODE = ["kv.persistence"]  # resp/cache_mode_test.py
 # ops/per_engine_accounting_test.py, ops/noisy_neighbour_test.py
 OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (s, r) for s in ("kv", "amqp", "kafka") for r in ("memory", "disk")]

@@ -38,6 +38,24 @@ function budgetsCard(pulse, named) {
   ], rows.sort((a, b) => a.node - b.node)));
 }
 
+function databasesCard(pulse) {
+  const totals = new Map();
+  for (const db of pulse.nodes.flatMap(node => node.databases ?? [])) {
+    const sum = totals.get(db.database) ?? {keys: 0, used_bytes: 0, evicted_keys: 0};
+    totals.set(db.database, {...db, keys: sum.keys + db.keys, used_bytes: sum.used_bytes + db.used_bytes,
+      evicted_keys: sum.evicted_keys + db.evicted_keys, full: sum.full || db.full});
+  }
+  const memory = r => r.maxmemory_bytes === 0 ? size(r.used_bytes) :
+    usage({used_bytes: r.used_bytes, budget_bytes: r.maxmemory_bytes, exhausted: r.full});
+  return totals.size > 0 && card("Redis databases", table([
+    {head: "Database", cell: r => r.database},
+    {head: "Keys", kind: "number", cell: r => number(r.keys)},
+    {head: "Memory", cell: memory},
+    {head: "Eviction policy", cell: r => r.maxmemory_policy},
+    {head: "Evicted keys", kind: "number", cell: r => number(r.evicted_keys)},
+  ], [...totals.values()].sort((a, b) => a.database - b.database)));
+}
+
 const toneOf = p => p.health === "ok" ? "good" : p.leader === 0 || p.state === "failed" ? "bad" : "warn";
 
 const progress = m => m.bytes !== undefined && h("span.lag",
@@ -94,6 +112,7 @@ async function load(page) {
     h("div.optional", moves && movesCard(page, moves, named)),
     partitions(page, rows, named),
     budgetsCard(pulse, named),
+    databasesCard(pulse),
     events && card("Events", eventTable(events)),
   ];
 }

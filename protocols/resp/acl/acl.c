@@ -16,7 +16,7 @@
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
 #include "protocols/resp/primary/sentinel.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/transaction.h"
 
 /* ---- per-worker user cache ---- */
@@ -166,6 +166,7 @@ static void take_login(struct session *s)
         s->authenticated = false;
         s->restricted = true;
     }
+    binding_update(s);
 }
 
 void acl_begin(struct session *s)
@@ -182,6 +183,16 @@ bool acl_login_scoped(struct session *s, struct slice principal)
         return false;
     take_login(s);
     return true;
+}
+
+bool acl_resume(struct session *s, struct reader *r)
+{
+    if (!s->w->acl->known || !login_resume(&s->login, r))
+        return false;
+    if (s->login.state != LOGIN_VERIFIED)
+        return s->authenticated;
+    take_login(s);
+    return s->authenticated && (s->login.scoped.len != 0 || acl_find(s->w, slice_str(acl_name(s)))->on);
 }
 
 bool acl_default_lacks_password(struct resp_worker *w)
@@ -252,6 +263,8 @@ bool acl_shows_message(const struct session *s, struct slice channel, struct sli
     number = slice_cut(&rest, '_');
     if (!slice_to_i64(number, &db) || db < 0 || db > UINT32_MAX || !slice_begins_with(rest, SLICE_LIT("_:")))
         return true;
+    if (session_is_bound(s)) /* it gets only the events of its database, which may be named 0 */
+        db = session_database(s);
     return acl_shows_key(s, (uint32_t)db, key_is_payload ? payload : slice_of(rest.data + 2, rest.len - 2));
 }
 
@@ -399,6 +412,9 @@ static enum acl_denied authorize(struct exec *x, enum acl_context context, uint3
     if (r == NULL || acl_rules_allow_fast(r, x->cmd, x->argv, x->argc))
         return ACL_ALLOWED;
     why = acl_rules_check_in(r, x->s->host, db, x->cmd, x->argv, x->argc, &at);
+    /* A bound session can select only its own database, whose commands are checked. */
+    if (why == ACL_NO_DATABASE && x->cmd->id == COMMAND_SELECT && session_is_bound(x->s))
+        return ACL_ALLOWED;
     if (GM_LIKELY(why == ACL_ALLOWED))
         return why;
     acl_log_add(x->s, why, context, acl_name(x->s), at == 0 ? slice_str(x->cmd->fullname) : x->argv[at]);

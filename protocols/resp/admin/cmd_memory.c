@@ -92,11 +92,11 @@ void cmd_memory_doctor(struct exec *x)
     uint64_t max = f->o.config == NULL ? 0 : (uint64_t)CONFIG_GET(f->o.config, kv_maxmemory);
     struct buf b = {0};
 
-    if (budget_is_short() || !maxmemory_budget_allows(f, 1))
+    if (budget_is_short() || !maxmemory_budget_allows(f, x->s->db, 1))
         buf_put_str(
             &b,
             "Memory is low: commands that add data are refused. Free some, or raise node.memory_limit.\n");
-    if (max != 0 && used > max / 10 * 9)
+    if (max != 0 && used - usage.not_counted > max / 10 * 9)
         buf_put_str(&b, "More than 90 percent of maxmemory is used: at the limit, maxmemory-policy decides "
                         "whether keys are evicted or writes are refused.\n");
     if (allocated > 64 << 20 && rss > allocated / 2 * 3)

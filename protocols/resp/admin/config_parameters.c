@@ -20,13 +20,14 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/slowlog.h"
-#include "protocols/resp/swapdb.h"
+#include "protocols/resp/database_binding.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
 
 #define NOT_A_NUMBER "argument couldn't be parsed into an integer"
 #define NOT_MEMORY "argument must be a memory value"
 #define OUT_OF_RANGE "argument is out of range"
+#define AFFECTS_OTHERS "it would change other databases too; see kv.databases for the settings of this one"
 #define IMMUTABLE "can't set immutable config"
 
 /* ---- parameters that take effect ---- */
@@ -141,7 +142,11 @@ GET_OPTION(get_search_dialect, resp_search_dialect, 1)
 GET_OPTION(get_bulk_max, resp_max_bulk_bytes, 1)
 GET_OPTION(get_busy, resp_busy_reply_threshold_ms, 1)
 GET_OPTION(get_node_timeout, cluster_failure_timeout_ms, 1)
-GET_OPTION(get_maxmemory, kv_maxmemory, 1)
+
+static void get_maxmemory(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%llu", (unsigned long long)selected_memory_settings(config_of(x), x->s).maxmemory);
+}
 
 static void get_output_limit(struct exec *x, char *text, size_t size)
 {
@@ -176,7 +181,7 @@ static const char *set_query_limit(struct exec *x, struct slice value, bool appl
 static void get_appendfsync(struct exec *x, char *text, size_t size)
 {
     const struct config *cfg = config_of(x);
-    int64_t level = cfg == NULL ? CONFIG_ACK_LEADER : CONFIG_GET(cfg, kv_ack);
+    int64_t level = cfg == NULL ? CONFIG_ACK_LEADER : x->s == NULL ? CONFIG_GET(cfg, kv_ack) : config_ack_of(cfg, session_database(x->s));
     int64_t fsync = cfg == NULL ? CONFIG_FSYNC_INTERVAL : CONFIG_GET(cfg, log_fsync);
     const char *word = "everysec";
 
@@ -552,13 +557,15 @@ static const char *set_maxmemory(struct exec *x, struct slice value, bool apply)
 
     if (!number_parse_memory(value, &v))
         return NOT_MEMORY;
+    if (!apply && session_has_own_settings(x->s))
+        return v == selected_memory_settings(config_of(x), x->s).maxmemory ? NULL : AFFECTS_OTHERS;
     snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
     return apply ? NULL : set_option(x, "kv.maxmemory", text);
 }
 
 static void get_policy(struct exec *x, char *text, size_t size)
 {
-    front_policy(x->w->front, text, size);
+    snprintf(text, size, "%s", database_policy_name(selected_memory_settings(x->w->front->o.config, x->s).policy));
 }
 
 static const char *set_policy(struct exec *x, struct slice value, bool apply)
@@ -566,6 +573,8 @@ static const char *set_policy(struct exec *x, struct slice value, bool apply)
     static const char *const words[] = {"volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
                                         "allkeys-lru",  "allkeys-lfu",  "allkeys-random",  "noeviction"};
 
+    if (!apply && session_has_own_settings(x->s))
+        return slice_ieq(value, database_policy_name(selected_memory_settings(config_of(x), x->s).policy)) ? NULL : AFFECTS_OTHERS;
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (slice_ieq(value, words[i]))
             return apply ? NULL : set_option(x, "kv.maxmemory_policy", words[i]);
@@ -643,6 +652,12 @@ static const char *set_appendfsync(struct exec *x, struct slice value, bool appl
 
     if (level == NULL)
         return "argument(s) must be one of the following: everysec, always, no";
+    if (!apply && session_has_own_settings(x->s)) {
+        char current[16];
+
+        get_appendfsync(x, current, sizeof(current));
+        return slice_ieq(value, current) ? NULL : AFFECTS_OTHERS;
+    }
     if (!may_change_durability(x->s))
         return "it applies to the writes of all users: it needs the tag administrator, or a rule for "
                "verb:config.set";
@@ -819,7 +834,7 @@ static const char *follow_persistence(struct exec *x, const struct parameter *p,
 
     if (x->s == NULL || config_of(x) == NULL || (!is_save && strcmp(p->name, "appendonly") != 0))
         return NULL;
-    if (!may_change_durability(x->s))
+    if (!may_change_durability(x->s) || session_has_own_settings(x->s))
         return NULL;
     if (!is_save)
         __atomic_store_n(&all->client_enabled_aof, slice_ieq(value, "yes"), __ATOMIC_RELAXED);

@@ -1,5 +1,8 @@
 /* A node can only evict keys of the partitions that it leads. So each limit is converted to a limit for
- * those keys, and the lowest applies. */
+ * those keys, and the lowest applies.
+ *
+ * A cache is a database with its own limit and an eviction policy. When the node's memory runs short, the caches
+ * shrink first, so that they cause no eviction and no refusal in another database. */
 #include "protocols/resp/admin/maxmemory.h"
 
 #include "base/clock.h"
@@ -13,6 +16,7 @@
 #include "protocols/resp/session.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/database_binding.h"
 
 #define REMEASURE_US 1000
 
@@ -33,6 +37,11 @@ static bool counts_replicas(const struct resp_front *f)
     return OPTION_OF(f, kv_maxmemory_scope) == SCOPE_NODE;
 }
 
+static bool shows_replicas(const struct resp_front *f)
+{
+    return counts_replicas(f) || primary_mode(f);
+}
+
 static uint64_t minus(uint64_t a, uint64_t b)
 {
     return a - MIN_OF(a, b);
@@ -44,12 +53,16 @@ static uint64_t overhead(struct resp_front *f)
     return f->memory_start + scripts_totals(f->scripts).bytes + tracking_bytes(f);
 }
 
+static uint32_t partitions_with_keys(const struct resp_front *f)
+{
+    return MIN_OF(partitions_key_count(f->o.partitions), partitions_shard_count(f->o.partitions));
+}
+
 /* In Redis Cluster a promoted replica has its own maxmemory, so a failover keeps the capacity. To match that,
  * each partition that a node leads beyond its even share raises the limit proportionally. */
 static uint64_t failover_allowance(const struct resp_front *f, const struct partitions_memory *m)
 {
-    uint32_t nodes = MAX_OF(LOAD(f->memory_context.nodes), 1u);
-    uint32_t all = MIN_OF(partitions_key_count(f->o.partitions), partitions_shard_count(f->o.partitions));
+    uint32_t nodes = MAX_OF(LOAD(f->memory_context.nodes), 1u), all = partitions_with_keys(f);
     uint64_t extra = minus(m->led, (all + nodes - 1) / nodes),
              each = OPTION_OF(f, kv_maxmemory) / MAX_OF(all / nodes, 1u);
 
@@ -58,17 +71,20 @@ static uint64_t failover_allowance(const struct resp_front *f, const struct part
 
 /* The led keys' part of a limit that includes replicas. They always get their proportional share: if the
  * replicas are too large, their own leaders evict. */
-static uint64_t led_part(uint64_t limit, const struct partitions_memory *m)
+static uint64_t led_part(uint64_t limit, const struct partitions_memory *m, uint64_t replica_bytes)
 {
-    return MAX_OF(limit / MAX_OF(m->held, 1u) * m->led, minus(limit, m->replica_bytes));
+    return MAX_OF(limit / MAX_OF(m->held, 1u) * m->led, minus(limit, replica_bytes));
 }
 
 static struct maxmemory_usage usage_of(struct resp_front *f, const struct partitions_memory *m)
 {
     struct maxmemory_usage u = {.dataset = m->led_bytes, .replicas = m->replica_bytes};
+    uint64_t shared = m->pool_led_bytes[MEMORY_POOL_SHARED] + (shows_replicas(f) ? m->shared_replica_bytes : 0);
+    uint64_t keys = u.dataset + (shows_replicas(f) ? u.replicas : 0);
 
-    u.used = overhead(f) + u.dataset + (counts_replicas(f) || primary_mode(f) ? u.replicas : 0);
-    u.not_counted = MIN_OF(failover_allowance(f, m), minus(u.used, OPTION_OF(f, kv_maxmemory)));
+    u.used = overhead(f) + keys;
+    u.own_pools = keys - shared;
+    u.not_counted = u.own_pools + MIN_OF(failover_allowance(f, m), minus(u.used - u.own_pools, OPTION_OF(f, kv_maxmemory)));
     u.peak = MAX_OF(LOAD(f->memory_peak), u.used);
     STORE(f->memory_peak, u.peak);
     return u;
@@ -89,13 +105,13 @@ static uint64_t led_limit(struct resp_front *f, const struct partitions_memory *
 
     if (max == 0)
         return UINT64_MAX;
-    return counts_replicas(f) ? led_part(for_keys, m) : for_keys + failover_allowance(f, m);
+    return counts_replicas(f) ? led_part(for_keys, m, m->shared_replica_bytes) : for_keys + failover_allowance(f, m);
 }
 
 /* The part of the eviction target available to led keys. */
 static uint64_t led_target(uint64_t target, const struct partitions_memory *m)
 {
-    uint64_t part = led_part(target, m), all = m->led_bytes + m->replica_bytes, memory = budget_data_limit();
+    uint64_t part = led_part(target, m, m->replica_bytes), all = m->led_bytes + m->replica_bytes, memory = budget_data_limit();
 
     /* Writes are refused until pages become free, and led keys are all that this node can evict. */
     if (budget_is_short() && all > target)
@@ -114,29 +130,109 @@ static uint64_t eviction_target(struct resp_front *f)
     return budget == 0 ? automatic : MIN_OF(automatic, budget - budget / 16);
 }
 
+/* ---- pools ---- */
+
+struct limits {
+    struct pool_policies policies;
+    uint64_t maxmemory[KV_DATABASES]; /* of own pools */
+    double cache_maxmemory;           /* its sum over the caches */
+    struct partitions_memory memory;
+    uint64_t room; /* the part of the eviction target that is left for pools that evict */
+};
+
+static void read_policies(const struct resp_front *f, struct limits *l)
+{
+    const struct database_settings *all = config_databases(f->o.config);
+
+    l->policies.of[MEMORY_POOL_SHARED] = (uint8_t)OPTION_OF(f, kv_maxmemory_policy);
+    for (uint32_t index = 0; all != NULL && index < all->count; index++) {
+        const struct database_setting *own = database_own_memory(all, index);
+        uint32_t db = database_of(f, index);
+
+        if (own == NULL)
+            continue;
+        kv_db_set_add(&l->policies.own, db);
+        l->policies.of[db] = own->policy;
+        l->maxmemory[db] = own->maxmemory;
+        l->cache_maxmemory += own->policy == KV_NOEVICTION ? 0 : (double)own->maxmemory;
+    }
+}
+
+static uint64_t room_for_evicting_pools(struct resp_front *f, const struct limits *l)
+{
+    uint64_t target = eviction_target(f), room;
+
+    if (target == 0)
+        return UINT64_MAX;
+    room = led_target(minus(target, l->memory.outbox_bytes), &l->memory);
+    for (uint32_t db = 0; db < KV_DATABASES; db++)
+        if (l->policies.of[db] == KV_NOEVICTION)
+            room = minus(room, l->memory.pool_led_bytes[db]);
+    return room;
+}
+
+/* Returns whether the pool is evicting. */
+static bool apply_limit(struct resp_front *f, const struct limits *l, uint32_t pool, uint64_t limit, bool evicts, bool full)
+{
+    bool evicting;
+
+    STORE(f->pools[pool].evicts, evicts);
+    partitions_limit_memory(f->o.partitions, pool, limit);
+    evicting = partitions_evict(f->o.partitions, pool, minus(l->memory.pool_led_bytes[pool], limit));
+    STORE(f->pools[pool].is_full, (full && !evicting && (evicts || limit == 0)) || budget_is_short());
+    return evicting;
+}
+
+static void limit_shared_pool(struct resp_front *f, const struct limits *l)
+{
+    uint64_t max = OPTION_OF(f, kv_maxmemory), bytes = l->memory.pool_led_bytes[MEMORY_POOL_SHARED];
+    uint64_t limit = led_limit(f, &l->memory);
+    /* As in Redis, a policy without a configured limit evicts nothing. */
+    bool evicts = l->policies.of[MEMORY_POOL_SHARED] != KV_NOEVICTION && (max != 0 || OPTION_OF(f, kv_memory_budget) != 0);
+    bool full = bytes > limit || (max != 0 && overhead(f) > max);
+
+    if (evicts && l->room != UINT64_MAX) {
+        limit = MIN_OF(limit, l->room);
+        full |= bytes >= limit && engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY);
+    }
+    (void)apply_limit(f, l, MEMORY_POOL_SHARED, limit, evicts, full);
+}
+
+static uint64_t scaled(uint64_t bytes, double factor)
+{
+    return factor >= 1 ? bytes : (uint64_t)((double)bytes * factor);
+}
+
+/* Each node gets the share of the partitions that it leads, so a failover keeps the capacity. Returns whether
+ * the database is evicting. */
+static bool limit_own_pool(struct resp_front *f, const struct limits *l, uint32_t db)
+{
+    uint64_t max = l->maxmemory[db], bytes = l->memory.pool_led_bytes[db];
+    uint64_t limit = max == 0 ? UINT64_MAX : scaled(max, (double)MAX_OF(l->memory.led, 1u) / partitions_with_keys(f));
+    bool evicts = l->policies.of[db] != KV_NOEVICTION;
+
+    if (evicts && l->room != UINT64_MAX)
+        limit = MIN_OF(limit, scaled(minus(l->room, l->memory.pool_led_bytes[MEMORY_POOL_SHARED]),
+                                     (double)max / l->cache_maxmemory));
+    return apply_limit(f, l, db, limit, evicts, bytes > limit || (evicts && limit == 0 && l->memory.led != 0));
+}
+
 static void apply_limits(void *front)
 {
     struct resp_front *f = front;
-    enum kv_policy policy = (enum kv_policy)OPTION_OF(f, kv_maxmemory_policy);
-    uint64_t max = OPTION_OF(f, kv_maxmemory), target = eviction_target(f), limit;
-    /* As in Redis, a policy without a configured limit evicts nothing. */
-    bool evicts = policy != KV_NOEVICTION && (max != 0 || OPTION_OF(f, kv_memory_budget) != 0), full,
-         evicting;
-    struct partitions_memory m;
+    struct limits l = {0};
+    bool shrinks = false;
 
-    partitions_measure_memory(f->o.partitions, &m);
-    (void)usage_of(f, &m); /* records the peak */
-    limit = led_limit(f, &m);
-    full = m.led_bytes > limit || (max != 0 && overhead(f) > max);
-    if (evicts && target != 0) {
-        limit = MIN_OF(limit, led_target(minus(target, m.outbox_bytes), &m));
-        full |= m.led_bytes >= limit && engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY);
-    }
-    STORE(f->evicts, evicts);
-    partitions_set_eviction_policy(f->o.partitions, policy);
-    partitions_limit_memory(f->o.partitions, limit);
-    evicting = partitions_evict(f->o.partitions, policy, minus(m.led_bytes, limit));
-    STORE(f->over_memory, (full && !evicting && (evicts || limit == 0)) || budget_is_short());
+    read_policies(f, &l);
+    partitions_set_eviction_policies(f->o.partitions, &l.policies);
+    partitions_measure_memory(f->o.partitions, &l.memory);
+    (void)usage_of(f, &l.memory); /* records the peak */
+    l.room = room_for_evicting_pools(f, &l);
+    limit_shared_pool(f, &l);
+    for (uint32_t db = 0; db < KV_DATABASES; db++)
+        if (kv_db_set_has(&l.policies.own, db))
+            shrinks |= limit_own_pool(f, &l, db);
+    STORE(f->cache_is_shrinking, shrinks);
 }
 
 void maxmemory_enforce(struct resp_front *f)
@@ -152,21 +248,55 @@ void maxmemory_apply_options(void *front)
     apply_limits(front);
 }
 
-bool maxmemory_budget_allows(const struct resp_front *f, uint64_t bytes)
+bool maxmemory_budget_allows(const struct resp_front *f, uint32_t db, uint64_t bytes)
 {
-    return LOAD(f->evicts) || engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY) >= bytes;
+    return LOAD(f->pools[partitions_pool_of(f->o.partitions, db)].evicts) ||
+           engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY) >= bytes;
 }
 
 bool resp_evicts_any_key(const struct resp_front *f)
 {
-    return LOAD(f->evicts) && !kv_policy_spares((enum kv_policy)OPTION_OF(f, kv_maxmemory_policy));
+    const struct database_settings *all = config_databases(f->o.config);
+
+    for (uint32_t i = 0; all != NULL && i < all->count; i++)
+        if (all->of[i].policy != KV_NOEVICTION && !kv_policy_spares((enum kv_policy)all->of[i].policy))
+            return true;
+    return LOAD(f->pools[MEMORY_POOL_SHARED].evicts) && !kv_policy_spares((enum kv_policy)OPTION_OF(f, kv_maxmemory_policy));
 }
 
-bool resp_is_out_of_memory(const struct resp_front *f)
+bool resp_is_out_of_memory(const struct resp_front *f, uint32_t db)
 {
-    return LOAD(f->over_memory) ||
-           (!LOAD(f->evicts) && (partitions_exceed_memory(f->o.partitions) ||
-                                 engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY)));
+    uint32_t pool = partitions_pool_of(f->o.partitions, db);
+
+    return LOAD(f->pools[pool].is_full) ||
+           (!LOAD(f->pools[pool].evicts) && (partitions_exceed_memory(f->o.partitions, pool) ||
+                                             engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY)));
+}
+
+void maxmemory_report_databases(const struct resp_front *f, bool only_led,
+                                void (*fn)(uint32_t index, const struct database_report *r, void *arg), void *arg)
+{
+    const struct database_settings *all = config_databases(f->o.config);
+    struct kv_db_usage usage[KV_DATABASES];
+
+    partitions_database_usage(f->o.partitions, !only_led && shows_replicas(f), usage);
+    for (uint32_t index = 0; index < KV_DATABASES; index++) {
+        const struct database_setting *own = database_own_memory(all, index);
+        uint32_t db = database_of(f, index);
+        const struct kv_db_usage *u = &usage[db];
+        struct database_report r = {
+            .bytes = u->bytes,
+            .keys = u->keys,
+            .expires = u->expires,
+            .evicted = u->evicted,
+            .maxmemory = own == NULL ? 0 : own->maxmemory,
+            .policy = database_policy_name(own == NULL ? (unsigned)OPTION_OF(f, kv_maxmemory_policy) : own->policy),
+            .is_full = own != NULL && resp_is_out_of_memory(f, db) && partitions_exceed_memory(f->o.partitions, db),
+        };
+
+        if (u->keys != 0 || u->evicted != 0 || own != NULL)
+            fn(index, &r, arg);
+    }
 }
 
 bool resp_is_freeing(const struct resp_front *f)
@@ -180,30 +310,40 @@ bool resp_is_freeing(const struct resp_front *f)
 /* Measuring makes the allocator release pages, which is too slow for each of many rejected writes. So a
  * shortage that this thread has confirmed stays valid for REMEASURE_US, unless keys were freed or the limit
  * has changed. */
-static void measure_again(struct resp_front *f, uint64_t frees_done)
+static void measure_again(struct resp_front *f, uint32_t db, uint64_t frees_done)
 {
     static _Thread_local struct {
         uint64_t until_us, key_bytes, frees_done, limit;
+        uint32_t db;
     } confirmed;
     uint64_t key_bytes = engine_usage(ENGINE_KEYS, ENGINE_MEMORY);
 
     if (clock_mono_us() < confirmed.until_us && key_bytes >= confirmed.key_bytes &&
-        frees_done == confirmed.frees_done && budget_limit() == confirmed.limit)
+        frees_done == confirmed.frees_done && budget_limit() == confirmed.limit && db == confirmed.db)
         return;
     if (budget_is_short())
         budget_sample();
     maxmemory_enforce(f);
-    confirmed.until_us = resp_is_out_of_memory(f) ? clock_mono_us() + REMEASURE_US : 0;
+    confirmed.until_us = resp_is_out_of_memory(f, db) ? clock_mono_us() + REMEASURE_US : 0;
+    confirmed.db = db;
     confirmed.key_bytes = key_bytes;
     confirmed.frees_done = frees_done;
     confirmed.limit = budget_limit();
 }
 
-bool resp_await_memory(struct exec *x)
+/* The node's memory is short, and a cache is making room. */
+static bool awaits_cache(const struct resp_front *f, uint32_t db)
+{
+    uint32_t pool = partitions_pool_of(f->o.partitions, db);
+
+    return LOAD(f->cache_is_shrinking) && resp_is_out_of_memory(f, db) && !partitions_exceed_memory(f->o.partitions, pool);
+}
+
+bool resp_await_memory(struct exec *x, uint32_t db)
 {
     uint64_t pending, done;
 
     partitions_freeing(x->w->front->o.partitions, &pending, &done); /* first: they may end meanwhile */
-    measure_again(x->w->front, done);
-    return pending != 0 && budget_is_short() && cluster_retry_later(x);
+    measure_again(x->w->front, db, done);
+    return ((pending != 0 && budget_is_short()) || awaits_cache(x->w->front, db)) && cluster_retry_later(x);
 }

@@ -4,6 +4,7 @@
 #include "config/config.h"
 #include "io/listener.h"
 #include "protocols/resp/forward/private.h"
+#include "protocols/resp/forward/session_state.h"
 
 bool forward_serves_here(const struct forward *fw)
 {
@@ -94,23 +95,95 @@ struct arrival {
     struct buf greeting;
 };
 
+/* False: the connection closes. */
+static bool begin_session(struct forward *fw, struct conn *c, const struct conn_origin *origin)
+{
+    conn_set_origin(c, origin);
+    if (!acquire_slot(fw)) {
+        buf_put_str(conn_out(c), resp_refuse_text);
+    } else if (forward_serve(fw, c) < 0) {
+        release_slot(fw);
+    } else {
+        return true;
+    }
+    conn_close_soon(c, ERR_LIMIT);
+    return false;
+}
+
+/* A tunnel whose session's state has yet to arrive. */
+struct awaited_state {
+    struct forward *forward; /* borrowed */
+    struct conn_origin origin;
+};
+
+static int await_state(struct conn *c)
+{
+    const struct arrival *a = conn_listener_arg(c);
+    struct awaited_state *awaited = mem_alloc(sizeof(*awaited));
+
+    *awaited = (struct awaited_state){a->forward, a->origin};
+    c->session = awaited;
+    return 0;
+}
+
+static ssize_t read_state(struct conn *c, const uint8_t *data, size_t len)
+{
+    struct awaited_state *awaited = c->session;
+    size_t size = len < 4 ? 4 : 4 + (size_t)be32_get(data);
+    struct reader r;
+    bool has_begun;
+    ssize_t rest;
+
+    if (len < size)
+        return size > SESSION_STATE_MAX ? ERR_TOO_LARGE : 0;
+    r = reader_of(slice_of(data + 4, size - 4));
+    session_state_read_policy(&r, &awaited->origin.policy);
+    c->session = NULL;
+    has_begun = begin_session(awaited->forward, c, &awaited->origin);
+    mem_free(awaited);
+    if (!has_begun)
+        return (ssize_t)len;
+    session_of(c)->is_handed_over = true;
+    if (!session_state_apply(session_of(c), &r))
+        return ERR_AUTH;
+    rest = size == len ? 0 : c->ops->input(c, data + size, len - size);
+    return rest < 0 ? rest : (ssize_t)size + rest;
+}
+
+static void check_awaited(struct conn *c, uint64_t now_us)
+{
+    const struct awaited_state *awaited = c->session;
+
+    (void)now_us;
+    if (awaited != NULL && !relay_is_up(awaited->forward, c, awaited->origin.node_id))
+        conn_abort(c, ERR_CLOSED);
+}
+
+static void stop_awaiting(struct conn *c, int reason)
+{
+    (void)reason;
+    mem_free(c->session);
+}
+
 /* The relay retries a tunnel that closes before the greeting. After it, a refusal reaches the client. */
 static int open_tunnel(struct conn *c)
 {
+    static const struct conn_ops state_ops = {.protocol = CONN_RESP,
+                                              .name = "resp",
+                                              .open = await_state,
+                                              .input = read_state,
+                                              .tick = check_awaited,
+                                              .closed = stop_awaiting,
+                                              .input_max = 2 * SESSION_STATE_MAX};
     struct arrival *a = conn_listener_arg(c);
     struct forward *fw = a->forward;
 
     if (!forward_serves_here(fw) || !relay_is_up(fw, c, a->origin.node_id))
         return ERR_NOT_LEADER;
-    conn_set_origin(c, &a->origin);
     conn_write(c, a->greeting.data, a->greeting.len);
-    if (!acquire_slot(fw)) {
-        buf_put_str(conn_out(c), resp_refuse_text);
-        conn_close_soon(c, ERR_LIMIT);
-    } else if (forward_serve(fw, c) < 0) {
-        release_slot(fw);
-        conn_close_soon(c, ERR_LIMIT);
-    }
+    if (a->origin.has_session)
+        return conn_switch(c, &state_ops, a);
+    (void)begin_session(fw, c, &a->origin);
     return 0;
 }
 

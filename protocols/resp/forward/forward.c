@@ -2,6 +2,8 @@
 
 #include "base/mem.h"
 #include "protocols/resp/forward/private.h"
+#include "protocols/resp/leader_query.h"
+#include "protocols/resp/scan_tracker.h"
 
 bool forward_is_primary(const struct forward *fw)
 {
@@ -51,6 +53,11 @@ struct forward *forward_new(struct resp_front *front, struct bus *bus)
     }
     forward_serve_init(fw);
     register_metrics(fw);
+    if (bus != NULL) {
+        front->forward = fw;
+        leader_queries_start(front, bus);
+        scan_tracker_start(front);
+    }
     return fw;
 }
 
@@ -58,8 +65,10 @@ static void stop_worker(struct worker *worker, void *arg)
 {
     struct forward *fw = arg;
 
-    if (worker_index(worker) < fw->workers_count)
-        forward_relays_stop(&fw->workers[worker_index(worker)]);
+    if (worker_index(worker) >= fw->workers_count)
+        return;
+    forward_relays_stop(&fw->workers[worker_index(worker)]);
+    leader_queries_stop(&fw->front->workers[worker_index(worker)]);
 }
 
 void forward_stop(struct forward *fw)

@@ -30,6 +30,8 @@ struct forward {
     struct conn_ops session_ops;
     unsigned next_worker; /* gets the next tunnel; used on the control worker */
     _Atomic uint64_t outgoing, incoming, refused, interrupted;
+    /* Reads from the tunnels of sessions that were handed over; those whose writes this replica has applied. */
+    _Atomic uint64_t relayed_replies, confirmed_replies;
 };
 
 /* forward.c */
@@ -39,6 +41,8 @@ bool forward_node_is_up(const struct forward_worker *w, uint32_t node_id);
 /* relay.c */
 void forward_relays_init(struct forward_worker *w);
 void forward_relays_stop(struct forward_worker *w);
+/* Pauses the session's input until the primary has the session, or until it goes on here. False: it cannot move. */
+bool forward_start_handover(struct forward *fw, struct session *s);
 
 /* accept_on_primary.c */
 void forward_serve_init(struct forward *fw);

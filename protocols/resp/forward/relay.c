@@ -5,7 +5,8 @@
  *   3. established   bytes are copied until one side closes or the primary changes
  *   4. finishing     only the former primary's remaining replies are copied, such as the OK of FAILOVER
  *
- * Nothing is read from the client before state 3, so a retry never repeats a command. */
+ * Nothing is read from the client before state 3, so a retry never repeats a command. A session that is handed
+ * over keeps its connection until then, and goes on here if no tunnel opens. */
 #include <sys/socket.h>
 
 #include "base/diag.h"
@@ -15,7 +16,9 @@
 #include "io/listener.h"
 #include "io/periodic.h"
 #include "protocols/resp/admin/config_parameters.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/forward/private.h"
+#include "protocols/resp/forward/session_state.h"
 
 enum {
     CHECK_INTERVAL_MS = 50,
@@ -34,6 +37,8 @@ struct relay {
     struct list node;             /* in w->waiting, w->established or w->finishing */
     struct forward_worker *w;     /* borrowed */
     struct conn *client;          /* borrowed */
+    struct session *session;      /* borrowed: the client's, until it is handed over; else NULL */
+    bool has_handed_over;
     struct conn *tunnel;          /* borrowed; NULL until established */
     struct bus_tunnel_dial *dial; /* owned; NULL unless dialing */
     uint64_t since_us;            /* the start of waiting or finishing */
@@ -71,7 +76,10 @@ static void relay_free(struct relay *r)
         conn_abort(r->tunnel, ERR_CLOSED);
         fw->outgoing--;
     }
-    r->client->session = NULL;
+    if (r->session != NULL)
+        r->session->handover = NULL;
+    else
+        r->client->session = NULL;
     workers_release_socket(fw->front->o.workers);
     list_remove(&r->node);
     mem_free(r);
@@ -118,11 +126,16 @@ static struct conn *other_side(const struct conn *c)
 static ssize_t side_input(struct conn *c, const uint8_t *data, size_t len)
 {
     const struct relay *r = c->session;
-    struct conn *to = other_side(c);
+    struct conn *to;
 
+    if (r == NULL) /* a tunnel that is not needed any more */
+        return (ssize_t)len;
+    to = other_side(c);
     worker_note_reply(c->worker);
     if (conn_closing(to) || (c == r->client && r->former_primary != 0))
         return (ssize_t)len;
+    if (r->has_handed_over && c == r->tunnel)
+        r->w->forward->relayed_replies++;
     conn_write(to, data, len);
     if (conn_output_full(to))
         conn_pause_input(c);
@@ -147,13 +160,62 @@ static void client_hangup(struct conn *c)
         relay_close(r); /* it sent nothing */
 }
 
+/* No input is kept. input_max bytes are discarded on close, so that a client that is sending can read an error. */
+#define CLIENT_OPS                                                                                           \
+    .protocol = CONN_RESP, .name = "resp", .input = side_input, .hangup = client_hangup,                     \
+    .writable = side_writable, .closed = side_closed, .input_max = REQUEST_BULK_MAX, .output_soft_max = BUFFER_MAX
+
 /* ---- dialing ---- */
+
+static int attach_client(struct conn *c)
+{
+    c->session = conn_listener_arg(c);
+    return 0;
+}
+
+static const struct conn_ops handed_over_ops = {CLIENT_OPS, .open = attach_client};
+
+/* Ends the local session and leaves its connection to the relay. False: the session cannot move any more. */
+static bool hand_over(struct relay *r, struct conn *tunnel)
+{
+    struct session *s = r->session;
+    struct buf state = {0};
+    bool moves = !conn_closing(r->client) && s->authenticated && session_state_encode(s, &state);
+
+    if (moves)
+        conn_write(tunnel, state.data, state.len);
+    buf_fini(&state);
+    if (!moves)
+        return false;
+    tracking_invalidate_session(s); /* the primary does not know which keys it has read */
+    s->handover = NULL;
+    r->session = NULL;
+    r->has_handed_over = true;
+    r->client->ops->closed(r->client, 0);
+    CHECK(conn_switch(r->client, &handed_over_ops, r) == 0);
+    return true;
+}
+
+static void resume_session(struct relay *r, bool has_failed)
+{
+    struct session *s = r->session;
+
+    s->handover_failed_at = has_failed ? s->c->bytes_in : 0;
+    relay_free(r);
+    conn_resume_input(s->c);
+}
 
 static int tunnel_open(struct conn *c)
 {
     struct relay *r = conn_listener_arg(c);
 
     forget_dial(r);
+    if (r->session != NULL && !hand_over(r, c)) {
+        c->session = NULL;
+        conn_abort(c, ERR_CLOSED);
+        resume_session(r, true);
+        return 0;
+    }
     r->tunnel = c;
     c->session = r;
     r->w->forward->outgoing++;
@@ -196,6 +258,7 @@ static void dial(struct relay *r)
     };
 
     conn_describe_origin(r->client, &o.origin);
+    o.origin.has_session = r->session != NULL;
     if (CONFIG_GET(w->forward->front->o.config, security_trust_loopback) == CONFIG_TRUST_FALSE)
         o.origin.is_local = false;
     r->dial = bus_tunnel_dial(w->forward->bus, w->worker, &o);
@@ -295,10 +358,13 @@ static void advance_waiting(struct forward_worker *w)
 
     LIST_FOREACH_SAFE (n, &w->waiting) {
         struct relay *r = LIST_ENTRY(n, struct relay, node);
+        bool gives_up = cluster_mode || w->stopped || has_timed_out(r, now_us);
 
-        if (here) {
+        if (r->session != NULL && (here || gives_up)) {
+            resume_session(r, !here);
+        } else if (here) {
             serve_locally(r);
-        } else if (cluster_mode || w->stopped || has_timed_out(r, now_us)) {
+        } else if (gives_up) {
             refuse(fw, r->client, cluster_mode ? cluster_mode_error : no_primary_error);
             relay_free(r);
         } else if (w->target == 0 || w->dials >= dials_max) {
@@ -334,40 +400,55 @@ static void timer_fired(struct worker *worker, struct io_timer *t)
 
 /* ---- life cycle ---- */
 
+/* The relay takes a socket that the caller has acquired for the tunnel. */
+static struct relay *relay_new(struct forward *fw, struct conn *c)
+{
+    struct relay *r = mem_alloc(sizeof(*r));
+
+    *r = (struct relay){.w = &fw->workers[worker_index(c->worker)], .client = c, .since_us = worker_now_us(c->worker)};
+    conn_pause_input(c);
+    list_push_back(&r->w->waiting, &r->node);
+    return r;
+}
+
 static int client_open(struct conn *c)
 {
     struct forward *fw = conn_listener_arg(c);
-    struct forward_worker *w = &fw->workers[worker_index(c->worker)];
     struct relay *r;
 
     if (forward_serves_here(fw))
         return forward_serve(fw, c);
-    if (!workers_acquire_socket(fw->front->o.workers)) { /* for the tunnel */
+    if (!workers_acquire_socket(fw->front->o.workers)) {
         refuse(fw, c, resp_refuse_text);
         return 0;
     }
-    r = mem_alloc(sizeof(*r));
-    *r = (struct relay){.w = w, .client = c, .since_us = worker_now_us(c->worker)};
-    c->session = r;
+    c->session = r = relay_new(fw, c);
     parameters_keepalive(conn_fd(c), __atomic_load_n(&fw->front->keepalive_s, __ATOMIC_RELAXED));
-    conn_pause_input(c);
-    list_push_back(&w->waiting, &r->node);
-    update(w);
+    update(r->w);
     return 0;
 }
 
-const struct conn_ops forward_listener_ops = {
-    .protocol = CONN_RESP,
-    .name = "resp",
-    .open = client_open,
-    .input = side_input,
-    .hangup = client_hangup,
-    .writable = side_writable,
-    .closed = side_closed,
-    /* No input is kept. This much is discarded on close, so that a client that is sending can read an error. */
-    .input_max = REQUEST_BULK_MAX,
-    .output_soft_max = BUFFER_MAX,
-};
+const struct conn_ops forward_listener_ops = {CLIENT_OPS, .open = client_open};
+
+bool forward_start_handover(struct forward *fw, struct session *s)
+{
+    struct buf state = {0};
+    bool may_move = session_state_encode(s, &state);
+
+    buf_fini(&state);
+    if (!may_move || !workers_acquire_socket(fw->front->o.workers))
+        return false;
+    s->handover = relay_new(fw, s->c);
+    s->handover->session = s;
+    update(s->handover->w);
+    return true;
+}
+
+void forward_cancel_handover(struct session *s)
+{
+    if (s->handover != NULL)
+        relay_free(s->handover);
+}
 
 void forward_relays_init(struct forward_worker *w)
 {

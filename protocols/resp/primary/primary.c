@@ -109,8 +109,21 @@ static bool reply_redirect(struct exec *x)
     return true;
 }
 
+/* False if the command has no key, or no other node is known as the primary. */
+static bool reply_moved(struct exec *x)
+{
+    struct command_keys keys;
+
+    if (x->cmd == NULL || !primary_is_follower(x->w->front) || !command_keys(x->cmd, x->argv, x->argc, &keys))
+        return false;
+    cluster_redirect(x, placement_slot(x->argv[keys.first]));
+    return true;
+}
+
 static void reply_readonly(struct exec *x)
 {
+    if (x->s->is_cluster_client && !x->in_script && reply_moved(x))
+        return;
     if (x->s->follows_redirects && !x->in_script && reply_redirect(x))
         return;
     reply_error(&x->r, PRIMARY_READONLY_ERROR);
@@ -121,6 +134,10 @@ static void reply_readonly(struct exec *x)
 
 bool primary_reject_write(struct exec *x)
 {
+    /* As in Redis Cluster, a script that may write is redirected before it runs. */
+    if (x->s->is_cluster_client && (x->cmd->flags & (CMD_MAY_REPLICATE | CMD_ENTERS)) == (CMD_MAY_REPLICATE | CMD_ENTERS) &&
+        reply_moved(x))
+        return true;
     if (!must_reconnect(x) && (!primary_command_writes(x) || !primary_is_follower(x->w->front)))
         return false;
     reply_readonly(x);

@@ -31,7 +31,7 @@ struct role_followers role_followers(struct session *s)
     const struct topology *v;
     uint32_t n = 0;
 
-    if (!cluster_on(f) || at_replica_address(s) || __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE) == NULL)
+    if (!cluster_on(f) || at_replica_address(s) || s->is_handed_over || __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE) == NULL)
         return all;
     v = topology_view(f->o.topology);
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
@@ -86,21 +86,21 @@ struct upstream {
 
 bool role_is_replica(const struct session *s)
 {
-    return at_replica_address(s) || primary_reports_replica(s->w->front);
+    return at_replica_address(s) || s->is_handed_over || primary_reports_replica(s->w->front);
 }
 
 static struct upstream upstream_of(struct session *s)
 {
     const struct resp_front *f = s->w->front;
-    uint32_t master = at_replica_address(s)    ? replica_own_master(s)
-                      : primary_is_follower(f) ? primary_node(f)
-                                               : 0;
+    uint32_t master = at_replica_address(s)                         ? replica_own_master(s)
+                      : primary_is_follower(f) || s->is_handed_over ? primary_node(f)
+                                                                    : 0;
     const struct topo_node *node = topo_node_find(topology_view(f->o.topology), master);
     struct upstream up;
 
     if (node == NULL || !cluster_node_address(s, node, up.host, sizeof(up.host), &up.port))
         return (struct upstream){.host = "?"};
-    up.is_up = at_replica_address(s) ? partitions_lease_ok(f->o.partitions) : primary_link_is_up(f);
+    up.is_up = at_replica_address(s) || s->is_handed_over ? partitions_lease_ok(f->o.partitions) : primary_link_is_up(f);
     return up;
 }
 

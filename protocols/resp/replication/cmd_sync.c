@@ -409,6 +409,7 @@ static void send_file(struct sync_job *j)
 
     if (j->err == 0 && hold_wanted(j->w->front)) {
         hold_begin(j->s);
+        hold_include_all_databases(j->w);
         for (uint32_t i = 0; i < j->partitions; i++)
             if (j->ends[i].log != NULL)
                 hold_note(j->w, j->ends[i].log, j->ends[i].end, false);

@@ -359,7 +359,10 @@ void propagate_flushed(struct exec *x)
 {
     select_buffer(x->guards);
     emit_command_effects(x, ONLY_EXPIRY);
-    emit_argv(x->s->db, x->argv, x->argc);
+    if (x->cmd->id == COMMAND_FLUSHALL && x->s->binding != 0)
+        emit_argv(x->s->db, &SLICE_LIT("FLUSHDB"), 1);
+    else
+        emit_argv(x->s->db, x->argv, x->argc);
 }
 
 /* ---- when the partitions are unlocked ---- */

@@ -16,6 +16,7 @@
 #include "protocols/resp/scripting/debugger.h"
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/scripting/script_watchdog.h"
+#include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/swapdb.h"
 
 void lua_push_error(lua_State *L, const char *text, size_t len)
@@ -150,10 +151,11 @@ static const char *refuse_outbox(struct lua_vm *h, struct exec *x, struct outbox
 static const char *refuse_growth(struct lua_vm *h)
 {
     const struct log_store *store = h->w->front->o.store;
+    uint32_t db = h->x->s->db;
 
     if (__atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) == LUA_WROTE)
         return NULL;
-    if (GM_UNLIKELY(h->over_memory))
+    if (GM_UNLIKELY(db == h->first_db ? h->over_memory : !h->allows_oom && resp_is_out_of_memory(h->w->front, db)))
         return "-OOM command not allowed when used memory > 'maxmemory'.";
     if (GM_LIKELY(store == NULL || log_store_engine_may_grow(store, ENGINE_KEYS)))
         return NULL;

@@ -43,7 +43,9 @@ struct lua_vm {
     uint32_t held;     /* partitions it holds */
     uint32_t calls;    /* commands it has called */
     uint8_t proto;     /* redis.setresp */
-    bool readonly, over_memory;
+    bool readonly, allows_oom;
+    bool over_memory; /* first_db was full when it began */
+    uint32_t first_db;
     bool limited;              /* memory beyond LUA_MEMORY_MAX is refused */
     bool spent;                /* must not be reused */
     bool too_deep;             /* the current reply hit the stack limit */

@@ -556,7 +556,9 @@ static void run(struct exec *x, struct lua_vm *h, const struct script_entry *c, 
     h->wrote_to = UINT32_MAX;
     h->home_key = keys != 0 ? x->argv[3] : SLICE_NONE;
     h->readonly = (x->cmd->flags & CMD_READONLY) || (c->flags & FLAG_NO_WRITES);
-    h->over_memory = !(c->flags & FLAG_ALLOW_OOM) && resp_is_out_of_memory(f);
+    h->allows_oom = (c->flags & FLAG_ALLOW_OOM) != 0;
+    h->first_db = x->s->db;
+    h->over_memory = !h->allows_oom && resp_is_out_of_memory(f, x->s->db);
     h->began_ns = clock_mono_ns();
     h->name = c->name;
     if (!c->is_function) {
@@ -619,7 +621,7 @@ static bool refuse_script(struct exec *x, const struct script_entry *c)
         reply_err(&x->r, ERR_NO_REPLICAS);
         return true;
     }
-    if (!(c->flags & FLAG_ALLOW_OOM) && resp_is_out_of_memory(f)) {
+    if (!(c->flags & FLAG_ALLOW_OOM) && resp_is_out_of_memory(f, x->s->db)) {
         reply_err(&x->r, ERR_NOMEM);
         return true;
     }
@@ -657,12 +659,12 @@ static bool await_memory(struct exec *x, const struct script_entry *e)
 {
     if (x->in_exec || (x->cmd->flags & CMD_READONLY) || (e->flags & (FLAG_NO_WRITES | FLAG_ALLOW_OOM)))
         return false;
-    return resp_await_memory(x);
+    return resp_await_memory(x, x->s->db);
 }
 
 void script_execute(struct exec *x, struct lua_vm *h, const struct script_entry *e, uint32_t keys)
 {
-    if (GM_UNLIKELY(resp_is_out_of_memory(x->w->front)) && await_memory(x, e))
+    if (GM_UNLIKELY(resp_is_out_of_memory(x->w->front, x->s->db)) && await_memory(x, e))
         return;
     if (refuse_script(x, e) || (!x->in_exec && !enter(x, e, keys)))
         return;

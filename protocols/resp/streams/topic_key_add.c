@@ -146,7 +146,9 @@ static void hold_for_entries(struct exec *x, struct log *l, int64_t end)
 {
     const struct resp_front *f = x->w->front;
 
-    if (CONFIG_GET(f->o.config, kv_ack) == CONFIG_ACK_SYNCED || log_store_sync_always(f->o.store))
+    if (!hold_wanted_in(f, x->s->db))
+        return;
+    if (hold_level(x->w) == CONFIG_ACK_SYNCED || log_store_sync_always(f->o.store))
         hold_note(x->w, l, end, true);
     else
         log_commit_add_quorum(&x->w->hold->commit, l, end);

@@ -228,13 +228,24 @@ static void find_primary(struct nodes *n)
     }
 }
 
-static bool is_gomsg(redisContext *c)
+static bool server_info_has(redisContext *c, const char *text)
 {
     redisReply *info = redisCommand(c, "INFO server");
-    bool is = info != NULL && info->type == REDIS_REPLY_STRING && strstr(info->str, "gomsg_version:") != NULL;
+    bool has = info != NULL && info->type == REDIS_REPLY_STRING && strstr(info->str, text) != NULL;
 
     freeReplyObject(info);
-    return is;
+    return has;
+}
+
+static bool is_gomsg(redisContext *c)
+{
+    return server_info_has(c, "gomsg_version:");
+}
+
+/* It has a slot map for cluster clients, but all databases and no limits by slot. */
+static bool is_in_primary_mode(redisContext *c)
+{
+    return is_gomsg(c) && server_info_has(c, "redis_mode:standalone");
 }
 
 /* A node is listed without a host if it lacks the kind of listener that we connected to. */
@@ -283,7 +294,7 @@ struct nodes *nodes_open(const struct ctl_options *o, nodes_reply_fn *fn, void *
     n->fn = fn;
     n->arg = arg;
     map = redisCommand(c, "CLUSTER SLOTS");
-    n->cluster = map != NULL && map->type == REDIS_REPLY_ARRAY;
+    n->cluster = map != NULL && map->type == REDIS_REPLY_ARRAY && !is_in_primary_mode(c);
     if (!n->cluster) {
         n->leaders[0].options = *o;
         n->leaders[0].c = c;

@@ -27,7 +27,7 @@ struct open_args {
 static int start_session(struct conn *c)
 {
     const struct api_request *r = ((const struct open_args *)conn_listener_arg(c))->request;
-    struct conn_origin origin = {.is_local = r->call->from_loopback, .local = "console:0"};
+    struct conn_origin origin = {.is_local = r->call->from_loopback, .local = CONN_ORIGIN_CONSOLE};
     struct server *s = r->server;
 
     memcpy(origin.ip, r->host, sizeof(origin.ip));

@@ -81,7 +81,7 @@ static uint64_t steady_free_memory(struct server *s)
 static bool is_exhausted(const struct server *s, enum engine e, enum engine_resource r)
 {
     return engine_budget_exhausted(e, r) &&
-           (e != ENGINE_KEYS || r != ENGINE_MEMORY || resp_is_out_of_memory(s->resp));
+           (e != ENGINE_KEYS || r != ENGINE_MEMORY || resp_is_out_of_memory(s->resp, MEMORY_POOL_SHARED));
 }
 
 static void log_change(struct server *s, enum engine e, enum engine_resource r)

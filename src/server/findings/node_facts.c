@@ -7,6 +7,7 @@
 #include "protocols/resp/ignored_redirects.h"
 #include "server/findings/private.h"
 #include "server/pops/pops.h"
+#include "config/database_settings.h"
 #include "server/tiering/tiering.h"
 
 struct first_expiry {
@@ -61,7 +62,7 @@ json_t *node_facts(struct server *s)
     char client[IGNORED_REDIRECTS_CLIENT_MAX];
     struct buf failure = {0};
 
-    if (wait_us != 0 && CONFIG_GET(s->config, kv_ack) >= CONFIG_ACK_QUORUM)
+    if (wait_us != 0 && config_ack_of(s->config, CONFIG_ANY_DATABASE) >= CONFIG_ACK_QUORUM)
         json_object_set_new(facts, "redis_wait_ms", json_integer((json_int_t)(wait_us / 1000)));
     if (s->tls != NULL)
         tls_each_certificate(

@@ -99,6 +99,20 @@ static bool is_low_on_memory(const json_t *n)
            node_stats_number(n, "memory_limit_bytes") / 100 * BUSY_PERCENT;
 }
 
+static void diagnose_databases(struct diagnosis *q, json_t *node)
+{
+    json_t *db;
+    size_t i;
+
+    json_array_foreach (json_object_get(node, "databases"), i, db)
+        if (node_stats_flag(db, "full"))
+            finding_add_node(q, node, FINDING_MAXMEMORY, LEVEL_BAD,
+                             "delete keys, or raise its maxmemory or set its maxmemory_policy in kv.databases",
+                             "Redis writes to database %lld get OOM: on {nodes} it is above its maxmemory (%lld MiB) and "
+                             "cannot evict keys",
+                             (long long)node_stats_number(db, "database"), mib(db, "maxmemory_bytes"));
+}
+
 void diagnose_memory(struct diagnosis *q)
 {
     uint32_t first;
@@ -113,6 +127,8 @@ void diagnose_memory(struct diagnosis *q)
                 "delete keys, raise kv.maxmemory, or let kv.maxmemory_policy evict",
                 "Redis writes get OOM: {nodes} {is|are} above kv.maxmemory (%lld MiB) and cannot evict keys",
                 mib(n, "maxmemory_bytes"));
+    json_array_foreach (q->nodes, i, n)
+        diagnose_databases(q, n);
     first = q->count;
     json_array_foreach (q->nodes, i, n) {
         if (node_stats_flag(n, "memory_short"))

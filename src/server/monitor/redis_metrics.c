@@ -63,7 +63,8 @@ static uint64_t refused_connections(struct server *s)
 static void put_memory(struct server *s, struct buf *out)
 {
     uint64_t maxmemory = (uint64_t)CONFIG_GET(s->config, kv_maxmemory);
-    double used = (double)maxmemory_usage(s->resp).used, resident = (double)mem_rss();
+    struct maxmemory_usage usage = maxmemory_usage(s->resp);
+    double used = (double)(usage.used - (maxmemory != 0 ? usage.own_pools : 0)), resident = (double)mem_rss();
     const struct metrics_scalar figures[] = {
         {"redis_memory_used_bytes", "Memory that counts against kv.maxmemory", used},
         {"redis_memory_used_rss_bytes", "Resident memory of the process", resident},
@@ -75,6 +76,27 @@ static void put_memory(struct server *s, struct buf *out)
     };
 
     metrics_put_scalars(out, figures, ARRAY_LEN(figures));
+}
+
+static void add_database(uint32_t index, const struct database_report *r, void *arg)
+{
+    struct metrics_table *table = arg;
+
+    buf_printf(&table->labels, "db=\"db%u\"", index);
+    metrics_table_add(table, (const int64_t[]){(int64_t)r->bytes, (int64_t)r->maxmemory, (int64_t)r->evicted});
+}
+
+static void put_databases(struct server *s, struct buf *out)
+{
+    static const struct metrics_column columns[] = {
+        {"redis_db_memory_used_bytes", "Memory of a database's keys, in the partitions that this node leads"},
+        {"redis_db_memory_max_bytes", "A database's own maxmemory, for the whole cluster; 0: it has none"},
+        {"redis_db_evicted_keys_total", "Keys of a database that this node has evicted"},
+    };
+    struct metrics_table table = {.columns = columns, .column_count = ARRAY_LEN(columns)};
+
+    maxmemory_report_databases(s->resp, true, add_database, &table);
+    metrics_table_put(&table, out);
 }
 
 static void put_front(struct server *s, const struct resp_stats *front, struct buf *out)
@@ -112,6 +134,7 @@ void monitor_put_redis(struct server *s, struct buf *out)
     put_front(s, &front, out);
     put_memory(s, out);
     put_removed_keys(s, out);
+    put_databases(s, out);
     put_commands(out);
 }
 

@@ -13,6 +13,8 @@
 #include "partition/standby.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "server/status/kafka_groups.h"
+#include "protocols/resp/admin/maxmemory.h"
+#include "partition/memory_accounting.h"
 #include "server/common/system_limits.h"
 
 enum { ROWS_MAX = 1000, MEASURED_AT_ONCE = 8192 };
@@ -109,10 +111,28 @@ json_t *server_unreached(struct server *s)
     return ids;
 }
 
+static void add_database(uint32_t index, const struct database_report *r, void *databases)
+{
+    json_array_append_new(databases, json_pack("{s:i, s:I, s:I, s:I, s:s, s:I, s:b}", "database", (int)index, "keys",
+                                               (json_int_t)r->keys, "used_bytes", (json_int_t)r->bytes, "maxmemory_bytes",
+                                               (json_int_t)r->maxmemory, "maxmemory_policy", r->policy, "evicted_keys",
+                                               (json_int_t)r->evicted, "full", r->is_full));
+}
+
+/* Each key counts on its leader, so the rows of all nodes add up. */
+static json_t *databases_json(struct server *s)
+{
+    json_t *databases = json_array();
+
+    maxmemory_report_databases(s->resp, true, add_database, databases);
+    return databases;
+}
+
 json_t *server_own_node_stats(struct server *s)
 {
     json_t *row = json_pack("{s:b, s:b, s:b, s:b, s:b, s:{s:o, s:o, s:o}}", "memory_short", budget_is_short(),
-                            "keys_refused", resp_is_out_of_memory(s->resp), "paused", resp_is_paused(s->resp),
+                            "keys_refused", resp_is_out_of_memory(s->resp, MEMORY_POOL_SHARED),
+                            "paused", resp_is_paused(s->resp),
                             "disk_full", !log_store_may_grow(s->logs), "disk_failed",
                             log_store_health(s->logs) != 0, "protocols", "resp", protocol_json(s, "resp"),
                             "kafka", protocol_json(s, "kafka"), "amqp", protocol_json(s, "amqp"));
@@ -136,6 +156,7 @@ json_t *server_own_node_stats(struct server *s)
     add_partitions(s, row);
     json_object_set_new(row, "pauses", pauses_json(s));
     json_object_set_new(row, "outbox", server_outbox_summary(s));
+    json_object_set_new(row, "databases", databases_json(s));
     json_object_set_new(row, "engines", budgets_json(s));
     json_object_set_new(row, "queue_memory_alarm", json_boolean(engine_memory_is_short(ENGINE_QUEUES)));
     return row;

@@ -63,7 +63,7 @@ def wait_for_close(client):
 def check_primary(primary):
     r, waiter, listener, cache = (connect(primary) for _ in range(4))
     assert info(primary).items() >= {"redis_mode": "standalone", "cluster_enabled": "0", "role": "master"}.items()
-    assert codes(r, ("CLUSTER", "SLOTS")) == ["ERR"]
+    assert len(connect(primary).call("CLUSTER", "SLOTS")) == 1
     r.call("MSET", "a", 1, "b", 2)
     assert r.pipeline([("WATCH", "a", "c"), ("MULTI",), ("INCR", "a"), ("INCR", "b"), ("EXEC",)])[-1] == [2, 3]
     assert r.call("EVAL", "redis.call('set', 'c', 4) return redis.call('move', 'c', 15)", 0) == 1
@@ -122,7 +122,7 @@ def check_restarted_replica(replica, primary):
 
 @test("slow", "faults")
 def the_primary_serves_everything_and_replicas_serve_reads():
-    with primary_mode() as cluster:
+    with primary_mode("--resp.forward_writes=false") as cluster:
         primary, replicas = roles(cluster.members)
         check_primary(primary)
         for replica in replicas:

@@ -292,7 +292,7 @@ def a_read_waits_for_an_uncommitted_write_of_its_key_and_never_returns_it():
             for reads, reply in (
                 ([("GET", "other"), ("GET", "k")], b"old"),
                 ([("MULTI",), ("GET", "k"), ("EXEC",)], [b"old"]),
-                ([("EVAL", "return redis.call('GET', KEYS[1])", 1, "k")], b"old"),
+                ([("EVAL_RO", "return redis.call('GET', KEYS[1])", 1, "k")], b"old"),
             ):
                 before = replica.metric(metric)
                 assert connect(replica).pipeline(reads)[-1] == reply

@@ -5,6 +5,13 @@
 #include "base/err.h"
 #include "fixture.h"
 
+#define EVICT_BY(p) (&(struct kv_eviction){.policy = (p)})
+
+static void set_policy(struct kv *kv, enum kv_policy policy)
+{
+    kv_set_counting(kv, &(struct kv_db_set){{kv_policy_counts_uses(policy) ? UINT64_MAX : 0}});
+}
+
 enum { KEYS = 20, NOW = 1000000000 }; /* so few are all looked at: the ripest is known */
 
 static struct slice name_of(int i)
@@ -35,15 +42,15 @@ static void go_in_order(struct fixture *f, enum kv_policy policy)
     struct kv_stats s;
 
     f->c.uses = KV_USES_UNTOLD;
-    cr_assert_eq(kv_evict(&f->c, policy, UINT64_MAX, 100, 1), 0, "nothing is so ripe");
+    cr_assert_eq(kv_evict(&f->c, EVICT_BY(policy), UINT64_MAX, 100, 1), 0, "nothing is so ripe");
     for (int i = 0; i < KEYS; i++) {
         cr_assert(is_there(f, i), "policy %d, key %d", policy, i);
-        cr_assert_gt(kv_evict(&f->c, policy, 0, 1, 1), 0);
+        cr_assert_gt(kv_evict(&f->c, EVICT_BY(policy), 0, 1, 1), 0);
         cr_assert_not(is_there(f, i), "policy %d, key %d", policy, i);
         cr_assert_eq(kv_db_size(f->kv, 0), KEYS - i - 1);
         fixture_commit(f);
     }
-    cr_assert_eq(kv_evict(&f->c, policy, 0, 1, 1), 0);
+    cr_assert_eq(kv_evict(&f->c, EVICT_BY(policy), 0, 1, 1), 0);
     kv_stats(f->kv, &s);
     cr_assert_eq(s.evicted_total, KEYS);
     cr_assert_eq(s.entry_bytes, 0);
@@ -74,7 +81,7 @@ Test(evict, the_key_that_is_used_least_goes_first)
         struct fixture f;
 
         fill(&f, policy == KV_VOLATILE_LFU);
-        kv_set_policy(f.kv, (enum kv_policy)policy);
+        set_policy(f.kv, (enum kv_policy)policy);
         for (int i = 0; i < KEYS; i++)
             kv_key_set_frequency(&f.c, name_of(i), (uint32_t)i * 10);
         go_in_order(&f, (enum kv_policy)policy);
@@ -113,16 +120,16 @@ Test(evict, keys_without_a_time_to_live_stay_and_the_others_are_told_of)
     f.c.db = 3;
     kv_watch_add(&f.c, &w, S("ends"));
     f.c.db = 0;
-    cr_assert_geq(kv_evict_sample(&f.c, KV_VOLATILE_RANDOM, ripe, 4), 1);
-    cr_assert_gt(kv_evict(&f.c, KV_VOLATILE_RANDOM, 0, 9, 1000), 0);
-    cr_assert_eq(kv_evict(&f.c, KV_VOLATILE_RANDOM, 0, 9, 1000), 0);
-    cr_assert_eq(kv_evict(&f.c, KV_NOEVICTION, 0, 9, 1000), 0);
-    cr_assert_eq(kv_evict_sample(&f.c, KV_VOLATILE_RANDOM, ripe, 4), 0);
+    cr_assert_geq(kv_evict_sample(&f.c, EVICT_BY(KV_VOLATILE_RANDOM), ripe, 4), 1);
+    cr_assert_gt(kv_evict(&f.c, EVICT_BY(KV_VOLATILE_RANDOM), 0, 9, 1000), 0);
+    cr_assert_eq(kv_evict(&f.c, EVICT_BY(KV_VOLATILE_RANDOM), 0, 9, 1000), 0);
+    cr_assert_eq(kv_evict(&f.c, EVICT_BY(KV_NOEVICTION), 0, 9, 1000), 0);
+    cr_assert_eq(kv_evict_sample(&f.c, EVICT_BY(KV_VOLATILE_RANDOM), ripe, 4), 0);
     cr_assert_eq(f.c.db, 0);
     cr_assert_eq(told, 1);
     cr_assert(w.dirty);
     cr_assert_eq(kv_db_size(f.kv, 3), 1);
-    cr_assert_gt(kv_evict(&f.c, KV_ALLKEYS_RANDOM, 0, 9, 1000), 0);
+    cr_assert_gt(kv_evict(&f.c, EVICT_BY(KV_ALLKEYS_RANDOM), 0, 9, 1000), 0);
     cr_assert_eq(told, 2);
     cr_assert_eq(kv_db_size(f.kv, 3), 0);
     cr_assert_eq(kv_db_size(f.kv, KV_DB_INTERNAL), 1);
@@ -146,7 +153,7 @@ Test(evict, of_many_keys_those_in_use_stay)
         kv_string_get(&f.c, name_of(i), &value);
     while (kv_db_size(f.kv, 0) > MANY / 2) {
         uint64_t ripe[64], bar = 0, least = UINT64_MAX;
-        uint32_t n = kv_evict_sample(&f.c, KV_ALLKEYS_LRU, ripe, 64);
+        uint32_t n = kv_evict_sample(&f.c, EVICT_BY(KV_ALLKEYS_LRU), ripe, 64);
 
         cr_assert_eq(n, 64);
         for (uint32_t i = 0; i < n; i++) {
@@ -155,7 +162,7 @@ Test(evict, of_many_keys_those_in_use_stay)
         }
         if (bar == least) /* the last of the old ones are in no sample */
             break;
-        kv_evict(&f.c, KV_ALLKEYS_LRU, bar, 4, 1000);
+        kv_evict(&f.c, EVICT_BY(KV_ALLKEYS_LRU), bar, 4, 1000);
     }
     cr_assert_lt(kv_db_size(f.kv, 0), MANY / 2 + MANY / 4);
     fixture_commit(&f);
@@ -183,7 +190,7 @@ Test(evict, uses_are_counted_ever_more_seldom_and_forgotten_with_time)
     kv_forms_default(&forms);
     fixture_init(&f, &o);
     f.c.now_ms = NOW;
-    kv_set_policy(f.kv, KV_ALLKEYS_LFU);
+    set_policy(f.kv, KV_ALLKEYS_LFU);
     cr_assert_not(kv_ctx_ready(&f.c));
     kv_string_set(&f.c, S("k"), S("v"), KV_EXPIRE_NONE);
     cr_assert_eq(count_of(&f, "k"), 5);

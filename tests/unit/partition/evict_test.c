@@ -7,6 +7,17 @@
 #include "partition/private.h"
 #include "rig.h"
 
+static void set_policy(struct partitions *ps, enum kv_policy policy)
+{
+    partitions_set_eviction_policies(ps, &(struct pool_policies){.of[MEMORY_POOL_SHARED] = (uint8_t)policy});
+}
+
+static bool evict_by(struct partitions *ps, enum kv_policy policy, uint64_t over)
+{
+    set_policy(ps, policy);
+    return partitions_evict(ps, MEMORY_POOL_SHARED, over);
+}
+
 enum { KEYS = 3000, SOON = 1000000000, LATE = 2000000000 };
 
 /* Keys that end by and by from `first` seconds of wall clock on. */
@@ -37,7 +48,7 @@ static uint64_t keys_in(struct rig *r, uint32_t i)
 
 static void wait_until_paid(struct rig *r)
 {
-    while (ALOADX(&r->ps->evict_owed) > 0)
+    while (ALOADX(&r->ps->pools[MEMORY_POOL_SHARED].owed) > 0)
         usleep(1000);
     usleep(2000); /* for the hold that paid it */
 }
@@ -53,9 +64,9 @@ Test(evict, the_ripest_keys_go_whichever_partition_has_them)
     fill(partitions_get(r.ps, 0), LATE, KEYS);
     fill(partitions_get(r.ps, 1), SOON, KEYS);
     fill(partitions_get(r.ps, 2), LATE, KEYS);
-    cr_assert_not(partitions_evict(r.ps, KV_VOLATILE_TTL, 0));
-    cr_assert_not(partitions_evict(r.ps, KV_NOEVICTION, 1000));
-    cr_assert(partitions_evict(r.ps, KV_VOLATILE_TTL, KEYS / 2 * 48));
+    cr_assert_not(evict_by(r.ps, KV_VOLATILE_TTL, 0));
+    cr_assert_not(evict_by(r.ps, KV_NOEVICTION, 1000));
+    cr_assert(evict_by(r.ps, KV_VOLATILE_TTL, KEYS / 2 * 48));
     wait_until_paid(&r);
     cr_assert_eq(keys_in(&r, 0), KEYS);
     cr_assert_lt(keys_in(&r, 1), KEYS);
@@ -65,8 +76,8 @@ Test(evict, the_ripest_keys_go_whichever_partition_has_them)
     rig_close(&r);
     rig_open(&r);
     cr_assert_eq(rig_state(&r), state, "what was evicted is back");
-    cr_assert(partitions_evict(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
-    while (partitions_evict(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX))
+    cr_assert(evict_by(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
+    while (evict_by(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX))
         usleep(1000);
     rig_close(&r);
     rig_fini(&r);
@@ -80,15 +91,15 @@ Test(evict, options_that_a_transaction_replaces_evict_nothing)
     rig_open(&r);
     fill(partitions_get(r.ps, 0), LATE, KEYS);
     partitions_set_paused(r.ps, PAUSED_LONG_TRANSACTION, true);
-    cr_assert(partitions_evict(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
+    cr_assert(evict_by(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
     partitions_set_paused(r.ps, PAUSED_LONG_TRANSACTION, false);
     (void)partitions_evict_round(r.ps, true);
     cr_assert_eq(keys_in(&r, 0), KEYS);
 
-    partitions_limit_memory(r.ps, 1);
-    partitions_set_eviction_policy(r.ps, KV_ALLKEYS_LRU);
+    partitions_limit_memory(r.ps, MEMORY_POOL_SHARED, 1);
+    set_policy(r.ps, KV_ALLKEYS_LRU);
     fill(partitions_get(r.ps, 0), SOON, KEYS);
-    cr_assert_not(partitions_exceed_memory(r.ps), "the limit of the former policy");
+    cr_assert_not(partitions_exceed_memory(r.ps, MEMORY_POOL_SHARED), "the limit of the former policy");
     rig_close(&r);
     rig_fini(&r);
 }
@@ -106,9 +117,23 @@ Test(evict, a_follower_removes_nothing_by_itself)
     partition_set_role(p, PARTITION_LEADER, 1);
     fill(p, LATE, KEYS);
     partition_set_role(p, PARTITION_FOLLOWER, 2);
-    cr_assert_not(partitions_evict(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
+    cr_assert_not(evict_by(r.ps, KV_ALLKEYS_RANDOM, UINT64_MAX));
     usleep(50000);
     cr_assert_eq(keys_in(&r, 0), KEYS);
+    rig_close(&r);
+    rig_fini(&r);
+}
+
+Test(evict, an_added_partition_counts_uses_like_the_others)
+{
+    struct rig r;
+
+    rig_init(&r, 1);
+    rig_open(&r);
+    set_policy(r.ps, KV_ALLKEYS_LFU);
+    partitions_grow(r.ps, 2);
+    set_policy(r.ps, KV_ALLKEYS_LFU);
+    cr_assert(kv_counts_uses(partitions_get(r.ps, 1)->kv, 0));
     rig_close(&r);
     rig_fini(&r);
 }

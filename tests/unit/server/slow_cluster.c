@@ -249,6 +249,12 @@ void resp_front_enter_mode(struct resp_front *f)
     (void)f;
 }
 
+uint32_t databases_with_settings(const struct resp_front *f)
+{
+    (void)f;
+    return 0;
+}
+
 uint32_t databases_configured(const struct resp_front *f)
 {
     (void)f;
