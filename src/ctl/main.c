@@ -315,8 +315,6 @@ static int run_verb(struct call *c)
         return backup_list_main(o, arguments[0]);
     if (is(v, "restore"))
         return restore_main(o, c->line->argc - 1, c->line->argv + 1);
-    if (is(v, "import rdb"))
-        return import_rdb_main(o, count, arguments);
     if (is(v, "export rdb"))
         return export_rdb_main(o, arguments[0]);
     if (verb_in_group(v, "definitions"))
@@ -394,6 +392,8 @@ static int run(const struct ctl_line *l)
         code = watch_main(l, c.verb);
     else if (is(c.verb, "import kafka") || is(c.verb, "export kafka"))
         code = move_kafka_main(l, c.verb);
+    else if (is(c.verb, "import rdb"))
+        code = import_rdb_main(l, c.verb);
     else if (is(c.verb, "import redis") || is(c.verb, "export redis"))
         code = live_migrate_main(l, c.verb);
     else if (is(c.verb, "import rabbitmq") || is(c.verb, "export rabbitmq"))

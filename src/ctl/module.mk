@@ -46,6 +46,7 @@ gomsgctl_LDADD = libversion.a libamqp.a libkafka.a libbackup.a libbucket.a libs3
 gomsgctl_SOURCES += %D%/migrate/redis/source_scan.c %D%/migrate/redis/source_scan.h
 gomsgctl_SOURCES += %D%/migrate/redis/index_copy.c %D%/migrate/redis/index_copy.h
 gomsgctl_SOURCES += %D%/migrate/redis/index_definition.c %D%/migrate/redis/index_definition.h
+gomsgctl_SOURCES += %D%/migrate/redis/database_map.c %D%/migrate/redis/database_map.h
 gomsgctl_SOURCES += %D%/migrate/redis/module_data.c %D%/migrate/redis/module_data.h
 gomsgctl_SOURCES += %D%/backup_bucket.c %D%/backup_bucket.h %D%/backup_copy.c %D%/backup_remote.c %D%/backup_remote.h
 gomsgctl_SOURCES += %D%/backup_report.c %D%/backup_report.h %D%/restore.c %D%/restore_part.c %D%/restore_part.h

@@ -189,17 +189,13 @@ static bool send_without_ttls(struct loader *m, const struct rdb_item *item)
 
 static bool has_database(const struct loader *m, uint32_t db)
 {
-    return db == 0 || db < nodes_databases(m->nodes);
+    return db == 0 || database_map_is_set(&m->databases) || db < nodes_databases(m->nodes);
 }
 
-bool loader_key(struct loader *m, const struct rdb_item *item)
+static bool send_key(struct loader *m, const struct rdb_item *item)
 {
     enum rdb_kind kind;
 
-    if (item->expire_at_ms != 0 && item->expire_at_ms <= clock_wall_ms()) {
-        m->expired++;
-        return true;
-    }
     if (item->db != 0 && nodes_databases(m->nodes) == 0)
         return false;
     if (!has_database(m, item->db)) {
@@ -222,10 +218,29 @@ bool loader_key(struct loader *m, const struct rdb_item *item)
     return m->ttls != LOADER_TTLS_DROP || send_without_ttls(m, item);
 }
 
+bool loader_key(struct loader *m, const struct rdb_item *item)
+{
+    struct rdb_item mapped = *item;
+
+    if (item->expire_at_ms != 0 && item->expire_at_ms <= clock_wall_ms()) {
+        m->expired++;
+        return true;
+    }
+    if (!database_map_note(&m->databases, item->db)) {
+        m->has_collision = true;
+        return false;
+    }
+    mapped.db = database_map_target(&m->databases, item->db);
+    return !database_map_includes(&m->databases, item->db) || send_key(m, &mapped);
+}
+
 bool loader_delete(struct loader *m, uint32_t db, struct slice key)
 {
     struct slice argv[] = {SLICE_LIT("DEL"), key};
 
+    if (!database_map_includes(&m->databases, db))
+        return true;
+    db = database_map_target(&m->databases, db);
     if (db != 0 && nodes_databases(m->nodes) == 0)
         return false;
     return !has_database(m, db) || nodes_send(m->nodes, db, DELETED, argv, 2);
@@ -241,10 +256,14 @@ bool loader_find(struct loader *m, uint32_t db, struct slice key)
 bool loader_library(struct loader *m, struct slice code)
 {
     struct slice argv[] = {SLICE_LIT("FUNCTION"), SLICE_LIT("LOAD"), code, code};
+    /* All databases share the libraries, so one of the same name may belong to another former server. */
+    bool shares = database_map_is_set(&m->databases), replace = m->replace && !shares;
 
-    if (m->replace)
+    if (shares && !names_add_key(&m->libraries, 0, code))
+        return true;
+    if (replace)
         argv[2] = SLICE_LIT("REPLACE");
-    return nodes_send(m->nodes, 0, LIBRARY, argv, m->replace ? 4 : 3);
+    return nodes_send(m->nodes, 0, LIBRARY, argv, replace ? 4 : 3);
 }
 
 /* ---- reporting ---- */
@@ -307,10 +326,17 @@ void loader_report(const struct loader *m, const struct ctl_options *o)
 
 bool loader_open(struct loader *m, const struct ctl_options *o, bool replace, int *ret_code)
 {
-    *m = (struct loader){.replace = replace};
+    *m = (struct loader){.replace = replace, .databases = DATABASE_MAP_NONE};
     m->nodes = nodes_open(o, on_reply, m, ret_code);
     m->parts = (struct parts){.nodes = m->nodes, .tag = PARTS};
     return m->nodes != NULL;
+}
+
+bool loader_map_database(struct loader *m, struct database_map map)
+{
+    database_map_complete(&map);
+    m->databases = map;
+    return database_map_check_target(&map, m->nodes);
 }
 
 void loader_close(struct loader *m)
@@ -319,6 +345,7 @@ void loader_close(struct loader *m)
     parts_fini(&m->parts);
     buf_fini(&m->payload);
     names_fini(&m->skipped);
+    names_fini(&m->libraries);
     names_fini(&m->ttls_dropped);
     mem_free(m->fatal);
     for (unsigned i = 0; i < m->reasons_count; i++) {

@@ -7,6 +7,7 @@
 
 #include <jansson.h>
 
+#include "ctl/migrate/redis/database_map.h"
 #include "ctl/migrate/redis/name_set.h"
 #include "ctl/migrate/redis/large_keys.h"
 #include "ctl/migrate/redis/key_counts.h"
@@ -24,6 +25,9 @@ struct loader {
     struct nodes *nodes;   /* owned */
     bool replace;          /* overwrite existing keys */
     struct transfer *pace; /* borrowed; the rate limit, or NULL */
+    struct database_map databases;
+    bool has_collision;     /* of two source databases; it stops the load */
+    struct names libraries; /* those sent beside another server's */
     struct tally loaded;
     uint64_t expired, existing;
     struct names skipped;  /* keys */
@@ -43,9 +47,11 @@ struct loader {
 
 /* On failure, prints the error and stores the exit code in *ret_code. */
 bool loader_open(struct loader *m, const struct ctl_options *o, bool replace, int *ret_code);
+/* Limits the load to one database. Prints an error and returns false if the target lacks it. */
+bool loader_map_database(struct loader *m, struct database_map map);
 void loader_close(struct loader *m);
 /* These three print an error and return false if no more keys can be sent. nodes_finish waits for the
- * replies. */
+ * replies. They take the source's database index. */
 bool loader_key(struct loader *m, const struct rdb_item *item);
 bool loader_delete(struct loader *m, uint32_t db, struct slice key);
 bool loader_library(struct loader *m, struct slice code); /* a function library */

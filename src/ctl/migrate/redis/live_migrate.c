@@ -66,6 +66,7 @@ struct follow {
     struct nodes *leaders; /* owned: the sources of an export, or the masters of a Redis Cluster */
     struct source sources[SOURCES_MAX];
     size_t count;
+    struct database_map requested_databases;
     struct loader loader;
     struct index_copy indexes;
     struct names ignored_commands; /* FT.* in the replication stream */
@@ -108,11 +109,30 @@ static bool is_error(const redisReply *r, const char *text)
 
 /* ---- search indexes ---- */
 
+/* Indexes cover only database 0. */
+static bool copies_indexes(const struct follow *f)
+{
+    const struct database_map *map = &f->loader.databases;
+
+    return map->target <= 0 && (!map->skips_others || map->source == 0);
+}
+
+static void skip_indexes(struct follow *f)
+{
+    redisContext *c = replica_connect(&f->transfer.peer, false);
+    redisReply *r = c == NULL ? NULL : redisCommand(c, "FT._LIST");
+
+    if (r != NULL && r->elements != 0)
+        loader_skip(&f->loader, 0, SLICE_NONE, "search indexes, which cover only database 0");
+    freeReplyObject(r);
+    redisFree(c);
+}
+
 static void sync_indexes(struct follow *f)
 {
     const struct ctl_options *sources[SOURCES_MAX] = {0};
 
-    if (f->exporting)
+    if (f->exporting || !copies_indexes(f))
         return;
     for (size_t i = 0; i < f->count; i++)
         sources[i] = f->sources[i].options;
@@ -310,9 +330,9 @@ enum { SOURCE, TARGET, SUM_SOURCE, SUM_TARGET, DIFFERING, STATS };
 
 /* Key statistics grouped by family: the prefix up to the first colon. */
 struct families {
-    json_t *counts; /* maps a prefix to an array of STATS numbers */
-    size_t side;    /* the side being counted */
-    unsigned databases;
+    json_t *counts;              /* maps a prefix to an array of STATS numbers */
+    size_t side;                 /* the side being counted */
+    unsigned first, end;         /* the databases of that side */
     struct checksum *checksum;   /* owned; NULL: values are not read now */
     uint64_t differing;          /* keys */
     struct buf named;            /* names of the first differing keys */
@@ -382,7 +402,8 @@ static bool count_page(struct families *s, redisContext *c, unsigned db, const r
         for (size_t i = 0; i < n; i++)
             keys[i] = (struct checksum_key){
                 .name = slice_of(page->element[at + i]->str, page->element[at + i]->len)};
-        if (s->checksum != NULL && !checksum_keys(s->checksum, c, db, keys, n))
+        if (s->checksum != NULL &&
+            !checksum_keys(s->checksum, c, database_map_target(&s->follow->loader.databases, db), keys, n))
             return false;
         for (size_t i = 0; i < n; i++)
             count_key(s, db, &keys[i]);
@@ -405,7 +426,7 @@ static bool count_keys(struct families *s, redisContext *c, const char *label)
     char *cursor = mem_strdup("0");
     bool ok = true;
 
-    for (unsigned db = 0; db < s->databases && ok && (select_database(c, db) || db == 0); db++) {
+    for (unsigned db = s->first; db < s->end && ok && (select_database(c, db) || db == 0); db++) {
         do {
             redisReply *r = redisCommand(c, "SCAN %s COUNT 1000", cursor);
 
@@ -488,6 +509,15 @@ static json_t *rows_of(const struct families *s, bool *ret_missing)
     return rows;
 }
 
+static void select_side(struct families *s, size_t side, unsigned databases)
+{
+    const struct database_map *map = &s->follow->loader.databases;
+
+    s->side = side;
+    s->first = (unsigned)MAX_OF(side == TARGET ? map->target : map->source, 0);
+    s->end = database_map_is_set(map) ? s->first + 1 : databases;
+}
+
 #define COUNTS "family:FAMILY:s|there:REDIS:n|here:HERE:n"
 #define CHECKSUMS "|there_checksum:REDIS-SUM:s|here_checksum:HERE-SUM:s|differing:DIFFERING:n"
 
@@ -499,13 +529,14 @@ static bool compare(struct follow *f, const struct ctl_options *o)
 {
     uint32_t on_target = nodes_databases(f->loader.nodes),
              on_source = f->exporting ? nodes_databases(f->leaders) : on_target;
-    struct families s = {
-        .counts = json_object(), .side = TARGET, .databases = MIN_OF(on_source, on_target), .follow = f};
-    bool ok = s.databases != 0 && nodes_each_leader(f->loader.nodes, count_target, &s), missing = false;
-    bool users_ok = true;
+    unsigned databases = MIN_OF(on_source, on_target);
+    struct families s = {.counts = json_object(), .follow = f};
+    bool ok, missing = false, users_ok = true;
     json_t *rows;
 
-    s.side = SOURCE;
+    select_side(&s, TARGET, databases);
+    ok = databases != 0 && nodes_each_leader(f->loader.nodes, count_target, &s);
+    select_side(&s, SOURCE, databases);
     s.checksum = f->no_checksum ? NULL : checksum_new(&f->loader, source_name(f), target_name(f));
     progress_begin(&s.bar, "comparing", s.counted[TARGET]);
     for (struct source *from = f->sources; ok && from < f->sources + f->count; from++)
@@ -719,8 +750,11 @@ static void forget_sent(struct follow *f)
 /* A failure here is a target failure that was already retried. */
 static bool send_files(struct follow *f)
 {
-    bool ok = delete_gone(f);
+    bool ok = true;
 
+    for (size_t i = 0; ok && i < f->count; i++)
+        ok = database_map_note_file(&f->loader.databases, f->sources[i].file.bytes);
+    ok = ok && delete_gone(f);
     forget_sent(f);
     if (ok) /* before the keys, so that they are indexed as they arrive */
         sync_indexes(f);
@@ -743,7 +777,8 @@ static bool resync(struct follow *f)
 
     if (f->loader.fatal != NULL)
         fprintf(stderr, "gomsgctl: %s refuses further writes: %s\n", target_name(f), f->loader.fatal);
-    if (f->unrecoverable || f->loader.fatal != NULL || !nodes_finish(f->loader.nodes))
+    if (f->unrecoverable || f->loader.fatal != NULL || !nodes_finish(f->loader.nodes) ||
+        f->loader.has_collision)
         return false;
     fprintf(stderr, "gomsgctl: starting a full resync from %s\n", source_name(f));
     for (int ms = RETRY_MS; clock_mono_us() < until_us; ms += ms / 2) {
@@ -784,6 +819,17 @@ static bool scan_source(struct source *s)
     return source_copy_libraries(s->options, s->redis, &s->follow->loader);
 }
 
+/* Without INFO, a collision shows only when the second database is reached. */
+static bool note_databases(struct source *s)
+{
+    struct database_map *map = &s->follow->loader.databases;
+    redisReply *r = database_map_is_set(map) && reconnect(s) ? redisCommand(s->redis, "INFO keyspace") : NULL;
+    bool ok = r == NULL || r->type != REDIS_REPLY_STRING || database_map_note_info(map, r->str);
+
+    freeReplyObject(r);
+    return ok;
+}
+
 /* Copies all keys, and deletes those that only the previous pass found. */
 static bool scan_pass(struct follow *f)
 {
@@ -792,6 +838,8 @@ static bool scan_pass(struct follow *f)
 
     f->sent = (struct names){0};
     f->copied = 0;
+    for (size_t i = 0; ok && i < f->count; i++)
+        ok = note_databases(&f->sources[i]);
     progress_begin(&f->scan_progress, "importing", 0);
     for (size_t i = 0; ok && i < f->count; i++)
         ok = scan_source(&f->sources[i]);
@@ -924,6 +972,12 @@ static int migrate(struct follow *f)
 
     if (!loader_open(&f->loader, f->exporting ? &f->transfer.peer : f->options, true, &code))
         return code;
+    if (!loader_map_database(&f->loader, f->requested_databases)) {
+        loader_close(&f->loader);
+        return EXIT_REFUSED;
+    }
+    if (!copies_indexes(f))
+        skip_indexes(f);
     f->loader.pace = &f->transfer;
     f->loader.ttls = f->exporting ? LOADER_TTLS_PROBE : LOADER_TTLS_SEND;
     index_copy_init(&f->indexes);
@@ -949,8 +1003,11 @@ static int import(struct follow *f, struct ctl_options *target)
     if (c == NULL)
         return code;
     redisFree(c);
-    f->users =
-        (struct redis_users){.transfer = &f->transfer, .target = target, .from_cluster = f->from_cluster};
+    f->users = (struct redis_users){.transfer = &f->transfer,
+                                    .target = target,
+                                    .from_cluster = f->from_cluster,
+                                    .into_database = f->requested_databases.target != DATABASE_UNSET ||
+                                                     f->requested_databases.source != DATABASE_UNSET};
     if (!redis_users_begin(&f->users))
         return EXIT_REFUSED;
     return f->transfer.access.dry_run ? access_report_dry_run(&f->transfer.access, target->json) : migrate(f);
@@ -959,10 +1016,14 @@ static int import(struct follow *f, struct ctl_options *target)
 int live_migrate_main(const struct ctl_line *l, const struct verb *v)
 {
     struct ctl_options here = l->options;
-    struct follow f = {.options = &here, .exporting = verb_in_group(v, "export")};
+    struct follow f = {
+        .options = &here, .requested_databases = DATABASE_MAP_NONE, .exporting = verb_in_group(v, "export")};
+    struct database_map *map = &f.requested_databases;
     const struct flag flags[] = {{"--no-checksum", FLAG_SWITCH, 0, 0, &f.no_checksum},
                                  {f.exporting ? NULL : "--one-master", FLAG_SWITCH, 0, 0, &f.one_master},
                                  {"--scan", FLAG_SWITCH, 0, 0, &f.scans},
+                                 {"--database", FLAG_COUNT, 0, DATABASE_TARGET_MAX, &map->target},
+                                 {"--source-database", FLAG_COUNT, 0, INT32_MAX, &map->source},
                                  {0}};
     int code = EXIT_UNREACHABLE;
     char *port = NULL;

@@ -15,6 +15,7 @@
 #include "ctl/migrate/redis/module_data.h"
 #include "ctl/progress.h"
 #include "ctl/render.h"
+#include "ctl/subcommand_options.h"
 #include "rdb/crc64.h"
 #include "rdb/rdb.h"
 
@@ -127,20 +128,33 @@ bool import_send(struct loader *m, const struct import_file *s)
     return ok && err == 0 && m->fatal == NULL;
 }
 
-int import_rdb_main(const struct ctl_options *o, int argc, char *const *argv)
+int import_rdb_main(const struct ctl_line *l, const struct verb *v)
 {
-    const char *name = argv[argc - 1];
+    struct database_map map = DATABASE_MAP_NONE;
+    bool replace = false;
+    const struct flag flags[] = {{"--replace", FLAG_SWITCH, 0, 0, &replace},
+                                 {"--database", FLAG_COUNT, 0, DATABASE_TARGET_MAX, &map.target},
+                                 {"--source-database", FLAG_COUNT, 0, INT32_MAX, &map.source},
+                                 {0}};
+    const char *name = NULL;
     struct import_file file;
     struct loader m;
     int code;
 
+    if (!flags_read(l, v, 2, flags, &name))
+        return EXIT_USAGE;
+    if (name == NULL)
+        return help_usage(v);
     if (!import_map(open(name, O_RDONLY | O_CLOEXEC), name, &file) || !import_check(&file))
         return EXIT_REFUSED;
-    if (!loader_open(&m, o, strcmp(argv[0], "--replace") == 0, &code))
+    if (!loader_open(&m, &l->options, replace, &code))
         return code;
     m.parts.staged = true;
-    code = import_send(&m, &file) && m.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
-    loader_report(&m, o);
+    code = EXIT_REFUSED;
+    if (loader_map_database(&m, map) && database_map_note_file(&m.databases, file.bytes)) {
+        code = import_send(&m, &file) && m.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
+        loader_report(&m, &l->options);
+    }
     loader_close(&m);
     return code;
 }

@@ -3,6 +3,7 @@
 #define GM_CTL_MIGRATE_REDIS_RDB_IMPORT_H
 
 #include "ctl/migrate/redis/key_writer.h"
+#include "ctl/verbs.h"
 
 struct import_file {
     const char *name;   /* borrowed */
@@ -14,7 +15,6 @@ bool import_map(int fd, const char *name,
 bool import_check(const struct import_file *f); /* verifies checksum and version */
 bool import_send(struct loader *m, const struct import_file *f); /* true if the whole file was read */
 
-/* argv follows "import rdb": a file and optionally --replace. Returns the exit code. */
-int import_rdb_main(const struct ctl_options *o, int argc, char *const *argv);
+int import_rdb_main(const struct ctl_line *l, const struct verb *v); /* returns the exit code */
 
 #endif

@@ -368,12 +368,38 @@ static bool run_pass(struct redis_users *u, enum pass pass)
     return ok;
 }
 
+/* Users apply to all databases, so a copy would reach the keys of the other former servers. */
+static bool may_leave_users_out(struct redis_users *u)
+{
+    struct listing l = {0};
+    bool ok = read_source(u, &l), is_protected = false;
+    const char *name;
+    json_t *rules;
+
+    json_object_foreach (l.users, name, rules)
+        is_protected |=
+            strcmp(name, "default") != 0 || !json_is_string(rules) || !is_open(json_string_value(rules));
+    if (ok && is_protected)
+        fprintf(
+            stderr,
+            "gomsgctl: %s has passwords or ACL users, which are not copied into one database, because they "
+            "would apply to all. Set up access with gomsgctl config convert or kv.databases, then pass "
+            "--skip-access\n",
+            u->transfer->peer.server);
+    json_decref(l.users);
+    mem_free(l.refusal);
+    return ok && !is_protected;
+}
+
 bool redis_users_begin(struct redis_users *u)
 {
     struct transfer *t = u->transfer;
     const char *user = u->target->user;
     bool at_risk;
 
+    if (u->into_database && !t->access.skip && !may_leave_users_out(u))
+        return false;
+    t->access.skip |= u->into_database;
     u->copied = json_object();
     if (!run_pass(u, CHECK_ONLY))
         return false;

@@ -7,10 +7,11 @@
 
 #include "ctl/migrate/migrate_common.h"
 
-struct redis_users {            /* zero-initialise and set the first three fields */
+struct redis_users {            /* zero-initialise and set the first four fields */
     struct transfer *transfer;  /* borrowed */
     struct ctl_options *target; /* borrowed; redis_users_begin may switch it to the import's account */
     bool from_cluster;
+    bool into_database; /* --database */
     bool restricts_default, copies_password;
     json_t *copied; /* owned; maps the users that follow the source to the rules that were last sent */
     uint64_t due_us;
