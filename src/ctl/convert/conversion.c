@@ -2,7 +2,9 @@
 #include "ctl/convert/conversion.h"
 
 #include <stdarg.h>
+#include <stdlib.h>
 
+#include "base/address.h"
 #include "base/mem.h"
 #include "ctl/convert/text_file.h"
 
@@ -18,6 +20,7 @@ void conversion_init(struct conversion *c)
                              .kafka_user_tags = json_object(),
                              .jaas_sections = json_object(),
                              .rabbitmq_users = json_array(),
+                             .rabbitmq_vhosts = json_array(),
                              .listeners = json_object(),
                              .topics = json_array(),
                              .differences = json_array(),
@@ -42,6 +45,8 @@ void conversion_fini(struct conversion *c)
     json_decref(c->listeners);
     json_decref(c->topics);
     json_decref(c->rabbitmq_definitions);
+    json_decref(c->rabbitmq_vhosts);
+    json_decref(c->rabbitmq_queue_types);
     json_decref(c->findings);
     json_decref(c->differences);
 }
@@ -84,14 +89,17 @@ char **conversion_split(struct conversion *c, const char *text, const char *sepa
 
 void setting_add(struct conversion *c, enum origin o, const char *where, const char *name, const char *value)
 {
-    struct setting *s;
-
     if (c->settings_read++ == SETTINGS_MAX)
         conversion_report_at(c, SEVERITY_INVALID, where, "file", "there are more than 10,000 settings");
-    if (c->settings_read > SETTINGS_MAX)
-        return;
-    s = conversion_take(c, mem_alloc(sizeof(*s)));
-    *s = (struct setting){.name = name, .value = value, .where = where};
+    if (c->settings_read <= SETTINGS_MAX)
+        setting_copy(c, o, &(struct setting){.name = name, .value = value, .where = where});
+}
+
+void setting_copy(struct conversion *c, enum origin o, const struct setting *from)
+{
+    struct setting *s = conversion_take(c, mem_alloc(sizeof(*s)));
+
+    *s = (struct setting){.name = from->name, .value = from->value, .where = from->where};
     *(c->last[o] == NULL ? &c->settings[o] : &c->last[o]->next) = s;
     c->last[o] = s;
     c->uses[o] = true;
@@ -155,6 +163,26 @@ void conversion_report_difference(struct conversion *c, const struct setting *s,
     json_array_append(c->differences, json_array_get(c->findings, json_array_size(c->findings) - 1));
 }
 
+void conversion_take_findings(struct conversion *c, struct conversion *from)
+{
+    json_t *seen = json_object(), *finding;
+    size_t i;
+
+    json_array_extend(c->findings, from->findings);
+    json_array_clear(from->findings);
+    for (i = 0; (finding = json_array_get(c->findings, i)) != NULL;) {
+        char *key = json_dumps(finding, JSON_COMPACT);
+
+        if (json_object_get(seen, key) != NULL)
+            json_array_remove(c->findings, i);
+        else
+            i++;
+        json_object_set_new(seen, key, json_true());
+        free(key);
+    }
+    json_decref(seen);
+}
+
 bool finding_is_difference(const struct conversion *c, const json_t *finding)
 {
     for (size_t i = 0; i < json_array_size(c->differences); i++)
@@ -184,6 +212,11 @@ void conversion_set(struct conversion *c, const struct setting *s, const char *o
                           conversion_printf(c, "another setting has already set %s to %s", option, former));
 }
 
+void conversion_put(struct conversion *c, const char *option, const char *value)
+{
+    json_object_set_new(c->options, option, json_string_nocheck(value));
+}
+
 void conversion_append(struct conversion *c, const char *option, const char *item)
 {
     json_t *list = json_object_get(c->options, option), *present;
@@ -207,6 +240,27 @@ const char *conversion_address(struct conversion *c, const char *host, const cha
     if (strcmp(host, "::") == 0 || strcmp(host, "[::]") == 0)
         return conversion_printf(c, ":%s", port);
     return conversion_printf(c, brackets ? "[%s]:%s" : "%s:%s", host, port);
+}
+
+void conversion_move_listeners(struct conversion *c, json_t *list, const char *host)
+{
+    json_t *moved = json_object(), *item;
+    const char *text;
+    size_t i;
+
+    json_array_foreach (list, i, item) {
+        struct address a;
+
+        text = json_string_value(item);
+        if (address_parse(text, &a) == 0 && !address_is_loopback(&a) && a.host[0] != '\0' &&
+            !text_matches(a.host, "0.0.0.0 ::"))
+            text = conversion_address(c, host, conversion_printf(c, "%u", a.port));
+        json_object_set_new_nocheck(moved, text, json_true());
+    }
+    json_array_clear(list);
+    json_object_foreach (moved, text, item)
+        json_array_append_new(list, json_string_nocheck(text));
+    json_decref(moved);
 }
 
 void conversion_note_data_dir(struct conversion *c, enum origin o)

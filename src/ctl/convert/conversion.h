@@ -35,6 +35,7 @@ struct conversion {
     /* In a container: the stored default user that may have the password "guest", or "". */
     const char *guest_password_user;
     bool has_redis_aclfile;
+    bool chose_primary_mode; /* in a container: for the data that this start creates */
     struct setting *settings[ORIGIN_COUNT], *last[ORIGIN_COUNT];
     unsigned files_read, settings_read;
     const char *former_dirs[ORIGIN_COUNT]; /* configured data directories, or NULL */
@@ -47,6 +48,8 @@ struct conversion {
     json_t *listeners;                     /* the first word of an item of security.listeners: its settings */
     json_t *topics;                        /* as in a YAML definitions file */
     json_t *rabbitmq_definitions;          /* or NULL */
+    json_t *rabbitmq_vhosts;               /* as in RabbitMQ's definitions, from all files */
+    json_t *rabbitmq_queue_types;          /* definitions of vhosts, or NULL */
     json_t *findings;                      /* objects: where, setting, severity, reason */
     json_t *differences;                   /* the findings of conversion_report_difference */
     struct buf allocations;                /* pointers to free */
@@ -60,6 +63,8 @@ char *conversion_printf(struct conversion *c, const char *format, ...) __attribu
 char **conversion_split(struct conversion *c, const char *text, const char *separators);
 
 void setting_add(struct conversion *c, enum origin o, const char *where, const char *name, const char *value);
+/* Borrows the strings of a setting of another conversion. */
+void setting_copy(struct conversion *c, enum origin o, const struct setting *from);
 /* Marks all settings that match as handled, and returns the last one or NULL. See text_matches. */
 const struct setting *setting_take(struct conversion *c, enum origin o, const char *patterns);
 /* Returns the value of the last setting that matches, or `fallback`, and leaves it to the converter. */
@@ -75,15 +80,20 @@ void conversion_report_at(struct conversion *c, enum severity severity, const ch
                           const char *reason);
 /* Reports an unsupported setting that affects neither access nor durability. */
 void conversion_report_difference(struct conversion *c, const struct setting *s, const char *reason);
+/* Moves the findings of `from` to `c`, and drops those that are already there. */
+void conversion_take_findings(struct conversion *c, struct conversion *from);
 bool finding_is_difference(const struct conversion *c, const json_t *finding);
 bool finding_is(const json_t *finding, enum severity severity);
 const char *finding_field(const json_t *finding, const char *name);
 
 /* Reports `s` if another setting has given the option a different value. */
 void conversion_set(struct conversion *c, const struct setting *s, const char *option, const char *value);
+void conversion_put(struct conversion *c, const char *option, const char *value); /* replaces a value */
 /* Adds an item to a list option. NULL only creates the list. */
 void conversion_append(struct conversion *c, const char *option, const char *item);
 const char *conversion_address(struct conversion *c, const char *host, const char *port);
+/* Replaces the addresses of one machine in a list of listen addresses by those of `host`. */
+void conversion_move_listeners(struct conversion *c, json_t *list, const char *host);
 /* Takes the setting that names the former data directory. */
 void conversion_note_data_dir(struct conversion *c, enum origin o);
 

@@ -1,69 +1,11 @@
-/* `gomsgctl config convert`: recognizes each file by its content, and writes gomsg.yaml and a report. */
+/* `gomsgctl config convert`: reads the arguments, and writes a gomsg.yaml for each node and a report. */
 #include "ctl/convert/convert.h"
 
 #include <stdlib.h>
 
 #include "base/fileio.h"
 #include "config/config.h"
-#include "ctl/convert/kafka.h"
-#include "ctl/convert/rabbitmq.h"
-#include "ctl/convert/redis.h"
-
-enum format {
-    FORMAT_UNKNOWN,
-    FORMAT_REDIS,
-    FORMAT_KAFKA,
-    FORMAT_RABBITMQ,
-    FORMAT_ACL,
-    FORMAT_JAAS,
-    FORMAT_ERLANG,
-    FORMAT_COUNT
-};
-
-static void reject_file(struct conversion *c, struct text_file f)
-{
-    conversion_report_at(c, SEVERITY_INVALID, f.path, "file",
-                         "it contains no Redis, Kafka or RabbitMQ settings");
-}
-
-static void (*const readers[FORMAT_COUNT])(struct conversion *, struct text_file) = {
-    reject_file,    redis_conf_read, kafka_properties_read, rabbitmq_conf_read,
-    redis_acl_read, kafka_jaas_read, rabbitmq_terms_read};
-
-static enum format format_of_line(char *line)
-{
-    char *end = line + strcspn(line, " \t=:{");
-    bool assignment = strchr("=:", end[strspn(end, " \t")]) != NULL;
-
-    *end = '\0';
-    if (strchr("#!%/", line[0]) != NULL)
-        return FORMAT_UNKNOWN;
-    if (line[0] == '[')
-        return FORMAT_ERLANG;
-    if (text_matches(line, "*KafkaServer"))
-        return FORMAT_JAAS;
-    if (!assignment && redis_conf_knows(line))
-        return text_matches(line, "user") ? FORMAT_ACL : FORMAT_REDIS;
-    if (rabbitmq_conf_knows(line))
-        return text_matches(line, "rabbitmq_*") ? FORMAT_ERLANG : FORMAT_RABBITMQ;
-    return kafka_properties_knows(line) ? FORMAT_KAFKA : FORMAT_UNKNOWN;
-}
-
-static void read_file(struct conversion *c, const char *path)
-{
-    size_t findings = json_array_size(c->findings), lines[FORMAT_COUNT] = {0}, best = FORMAT_UNKNOWN;
-    struct text_file f = text_open(c, path), copy = {.rest = conversion_printf(c, "%s", f.rest)};
-
-    if (json_array_size(c->findings) != findings)
-        return;
-    for (char *line; (line = text_next_line(&copy)) != NULL;)
-        lines[format_of_line(line)]++;
-    lines[FORMAT_UNKNOWN] = 0;
-    for (size_t i = 0; i < FORMAT_COUNT; i++)
-        if (lines[i] > lines[best])
-            best = i;
-    readers[best == FORMAT_ACL && lines[FORMAT_REDIS] > 0 ? FORMAT_REDIS : best](c, f);
-}
+#include "ctl/convert/cluster_plan.h"
 
 static const char *format_finding(struct conversion *c, const json_t *f)
 {
@@ -105,20 +47,25 @@ static void put_options(struct conversion *c, struct buf *out)
     }
 }
 
-static json_t *build_yaml(struct conversion *c)
+/* The check gets another seed, because it would look up the names of the real ones. */
+static json_t *build_yaml(struct conversion *c, const struct conversion *report, const char *host)
 {
+    char *seed = conversion_printf(c, "--cluster.seeds=127.0.0.1:9000");
     struct buf out = {0}, errors = {0};
     struct config *config = NULL;
     json_t *finding, *text;
     size_t i;
 
     buf_put_str(&out, "# Written by gomsgctl config convert. See gomsg.yaml(5).\n");
-    json_array_foreach (c->findings, i, finding) {
+    if (host != NULL)
+        buf_printf(&out, "# This file is for the node on %s.\n", host);
+    json_array_foreach (report->findings, i, finding) {
         if (!finding_is(finding, SEVERITY_IGNORED))
             buf_printf(&out, "# %s\n", format_finding(c, finding));
     }
     put_options(c, &out);
-    if (config_load_text("gomsg.yaml", (char *)out.data, out.len, 0, NULL, &config, &errors) < 0) {
+    if (config_load_text("gomsg.yaml", (char *)out.data, out.len, host != NULL, &seed, &config, &errors) <
+        0) {
         buf_put_u8(&errors, 0);
         for (char **line = conversion_split(c, (char *)errors.data, "\n"); *line != NULL; line++)
             conversion_report_at(c, SEVERITY_INVALID, "result", "options", *line);
@@ -156,45 +103,107 @@ static int print_report(struct conversion *c, json_t *files, bool as_json)
     return unsupported > 0 ? EXIT_REFUSED : EXIT_DONE;
 }
 
-/* Reads the input files. Returns the output directory, or NULL for wrong usage. */
-static const char *read_arguments(struct conversion *c, const struct ctl_line *l)
-{
-    const char *dir = ".";
+struct arguments {
+    const char *dir, *hosts;
+    struct file_claim claim; /* for the next file */
+};
 
-    for (int i = 2; i < l->argc; i++) {
-        if (i >= l->literal || !text_matches(l->argv[i], "--*"))
-            read_file(c, l->argv[i]);
-        else if (text_matches(l->argv[i], "--output=?*"))
-            dir = strchr(l->argv[i], '=') + 1;
-        else if (text_matches(l->argv[i], "--output") && i + 1 < l->argc)
-            dir = l->argv[++i];
-        else
-            return NULL;
+static bool read_database_claim(struct conversion *c, const char *text, struct file_claim *ret)
+{
+    struct slice port = slice_str(text), index = slice_cut(&port, ':');
+    bool has_port = strchr(text, ':') != NULL;
+    int64_t database, number = 1;
+
+    if (!slice_to_i64(index, &database) || database < 1 || database > UINT8_MAX ||
+        (has_port && !slice_to_i64(port, &number)) || number < 1 || number > UINT16_MAX) {
+        fputs("gomsgctl: --as-database takes an index from 1 to 255, optionally followed by :PORT\n", stderr);
+        return false;
     }
-    return c->files_read == 0 ? NULL : text_absolute_path(c, dir);
+    *ret = (struct file_claim){CLAIM_DATABASE, (int)database,
+                               has_port ? conversion_printf(c, "%d", (int)number) : NULL};
+    return true;
+}
+
+/* Advances *at to the option's value. */
+static bool read_option(struct conversion *c, const struct ctl_line *l, int *at, struct arguments *a)
+{
+    char *value = conversion_printf(c, "%s", l->argv[*at]), *name = strsep(&value, "=");
+
+    if (text_matches(name, "--as-*") && a->claim.kind != CLAIM_NONE)
+        return false;
+    if (text_matches(name, "--as-node --as-override")) {
+        a->claim.kind = text_matches(name, "--as-node") ? CLAIM_NODE : CLAIM_OVERRIDE;
+        return value == NULL;
+    }
+    if (value == NULL && *at + 1 < l->argc)
+        value = l->argv[++*at];
+    if (value == NULL || value[0] == '\0')
+        return false;
+    if (text_matches(name, "--output"))
+        a->dir = value;
+    else if (text_matches(name, "--hosts"))
+        a->hosts = value;
+    else
+        return text_matches(name, "--as-database") && read_database_claim(c, value, &a->claim);
+    return true;
+}
+
+/* Reads the input files. Returns false for wrong usage. */
+static bool read_arguments(struct former_nodes *f, const struct ctl_line *l, struct arguments *a)
+{
+    for (int i = 2; i < l->argc; i++) {
+        if (i >= l->literal || !text_matches(l->argv[i], "--*")) {
+            input_read_file(f, l->argv[i], a->claim);
+            a->claim = (struct file_claim){0};
+        } else if (!read_option(f->report, l, &i, a)) {
+            return false;
+        }
+    }
+    return f->count != 0 && a->claim.kind == CLAIM_NONE;
+}
+
+/* Returns all files (owned; path: text). The nodes share the definitions files. */
+static json_t *convert_all(struct former_nodes *f, const char *hosts, const char *dir)
+{
+    struct conversion *report = f->report;
+    struct cluster_plan *plan = cluster_plan_new(f, hosts);
+    json_t *files = cluster_plan_convert(plan, dir);
+
+    for (unsigned i = 0; i < plan->count; i++) {
+        struct planned_node *n = &plan->nodes[i];
+        const char *path = i == 0 ? conversion_printf(report, "%s/gomsg.yaml", dir)
+                                  : conversion_printf(report, "%s/gomsg-%u.yaml", dir, i + 1);
+
+        json_object_set_new_nocheck(files, path,
+                                    build_yaml(&n->result, report, plan->count > 1 ? n->host : NULL));
+        conversion_take_findings(report, &n->result);
+    }
+    cluster_plan_free(plan);
+    return files;
 }
 
 int convert_main(const struct ctl_line *l, const struct verb *v)
 {
     struct conversion c;
-    const char *dir;
-    json_t *files;
+    struct former_nodes formers = {.report = &c};
+    struct arguments a = {.dir = "."};
     int code;
 
     conversion_init(&c);
-    dir = read_arguments(&c, l);
-    if (dir == NULL) {
-        conversion_fini(&c);
-        return help_usage(v);
+    if (read_arguments(&formers, l, &a)) {
+        const char *dir = text_absolute_path(&c, a.dir);
+        json_t *files = convert_all(&formers, a.hosts, dir);
+
+        if (count_findings(&c, SEVERITY_INVALID) == 0 && file_make_dirs(dir) < 0)
+            conversion_report_at(&c, SEVERITY_INVALID, dir, "output", "the directory cannot be created");
+        if (count_findings(&c, SEVERITY_INVALID) == 0)
+            convert_write_files(&c, files);
+        code = print_report(&c, files, l->options.json);
+        json_decref(files);
+    } else {
+        code = help_usage(v);
     }
-    files = convert_settings(&c, dir);
-    json_object_set_new_nocheck(files, conversion_printf(&c, "%s/gomsg.yaml", dir), build_yaml(&c));
-    if (count_findings(&c, SEVERITY_INVALID) == 0 && file_make_dirs(dir) < 0)
-        conversion_report_at(&c, SEVERITY_INVALID, dir, "output", "the directory cannot be created");
-    if (count_findings(&c, SEVERITY_INVALID) == 0)
-        convert_write_files(&c, files);
-    code = print_report(&c, files, l->options.json);
-    json_decref(files);
+    former_nodes_fini(&formers);
     conversion_fini(&c);
     return code;
 }

@@ -20,6 +20,13 @@ bool kafka_properties_knows(const char *name)
            mapping_find(table, name) != NULL;
 }
 
+/* The table ignores some access settings only if no converter has taken them. */
+bool kafka_properties_ignores(const char *name)
+{
+    return mapping_ignores(table, name) &&
+           !text_matches(name, "*ssl.client.auth *sasl.enabled.mechanisms super.users allow.everyone.*");
+}
+
 static void report_other_brokers(struct conversion *c)
 {
     bool zookeeper = false;
@@ -33,7 +40,7 @@ static void report_other_brokers(struct conversion *c)
         bool further =
             zookeeper && text_matches(s->name, "broker.id") && !text_matches(s->value, "-1 0 1 1001");
 
-        if ((quorum || further) && !setting_is_overridden(s)) {
+        if ((quorum || further) && !s->taken && !setting_is_overridden(s)) {
             s->taken = true;
             conversion_report(c, SEVERITY_UNSUPPORTED, s, SEVERAL_BROKERS);
         }

@@ -11,6 +11,7 @@ void kafka_jaas_read(struct conversion *c, struct text_file f);
 json_t *kafka_jaas_sections(struct conversion *c, const struct setting *s);
 
 bool kafka_properties_knows(const char *name);
+bool kafka_properties_ignores(const char *name);
 void kafka_properties_convert(struct conversion *c);
 void kafka_listeners_convert(struct conversion *c);
 

@@ -132,7 +132,8 @@ static void separate(struct conversion *c, enum origin o)
 
 static void append_item(struct conversion *c, const char *listeners, json_t *settings)
 {
-    const char *item = listeners, *name;
+    bool is_redis_port = text_matches(listeners, LISTENER_REDIS_PORT "*");
+    const char *item = listeners + (is_redis_port ? strlen(LISTENER_REDIS_PORT) : 0), *name;
     json_t *value;
 
     json_object_foreach (settings, name, value) {

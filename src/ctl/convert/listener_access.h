@@ -4,7 +4,9 @@
 
 #include "ctl/convert/conversion.h"
 
-/* `listeners` is a protocol, PROTOCOL_tls or the port of a Kafka listener. */
+#define LISTENER_REDIS_PORT "resp:"
+
+/* `listeners` is a protocol, PROTOCOL_tls, the port of a Kafka listener, or LISTENER_REDIS_PORT and a port. */
 void listener_access_set(struct conversion *c, const char *listeners, const char *name, const char *value);
 /* Selects the part of a certificate that names the user: a value of tls.principal. */
 void listener_access_set_principal(struct conversion *c, const struct setting *s, const char *listeners,

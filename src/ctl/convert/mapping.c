@@ -102,6 +102,13 @@ const struct mapping *mapping_find(const struct mapping *table, const char *name
     return NULL;
 }
 
+bool mapping_ignores(const struct mapping *table, const char *name)
+{
+    const struct mapping *row = mapping_find(table, name);
+
+    return row != NULL && row->option == NULL && row->harmless == NULL;
+}
+
 /* Kafka ignores a name that it does not know. Redis and RabbitMQ refuse it, so it had an effect there. */
 static void report_unknown(struct conversion *c, enum origin o, const struct setting *s)
 {

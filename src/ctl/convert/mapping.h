@@ -36,6 +36,7 @@ struct mapping { /* a row without patterns ends a table */
     {.patterns = (names), .harmless = (values), .reason = (why), .differs = true},
 
 const struct mapping *mapping_find(const struct mapping *table, const char *name);
+bool mapping_ignores(const struct mapping *table, const char *name);
 /* Maps or reports each setting that has not been taken. */
 void mapping_apply(struct conversion *c, enum origin o, const struct mapping *table);
 

@@ -96,16 +96,20 @@ static void reject_shared_names(struct conversion *c)
     }
 }
 
-json_t *convert_settings(struct conversion *c, const char *dir)
+void convert_servers(struct conversion *c)
 {
-    json_t *files = json_object();
-
     if (c->uses[ORIGIN_REDIS])
         redis_conf_convert(c);
     if (c->uses[ORIGIN_KAFKA])
         kafka_properties_convert(c);
     if (c->uses[ORIGIN_RABBITMQ])
         rabbitmq_conf_convert(c);
+}
+
+json_t *convert_finish(struct conversion *c, const char *dir)
+{
+    json_t *files = json_object();
+
     reject_shared_names(c);
     listener_access_finish(c);
     if (json_object_size(c->redis_users) > 0)
@@ -118,7 +122,15 @@ json_t *convert_settings(struct conversion *c, const char *dir)
         json_object_set_new(c->rabbitmq_definitions, "first_start_only", json_true());
     if (c->rabbitmq_definitions != NULL)
         add_json_file(c, files, conversion_printf(c, "%s/gomsg-rabbitmq.json", dir), c->rabbitmq_definitions);
+    if (c->rabbitmq_queue_types != NULL)
+        add_json_file(c, files, conversion_printf(c, "%s/gomsg-vhosts.json", dir), c->rabbitmq_queue_types);
     return files;
+}
+
+json_t *convert_settings(struct conversion *c, const char *dir)
+{
+    convert_servers(c);
+    return convert_finish(c, dir);
 }
 
 static bool create_file(struct conversion *c, const char *path, const char *text)

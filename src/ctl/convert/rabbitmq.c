@@ -28,6 +28,11 @@ bool rabbitmq_conf_knows(const char *name)
            mapping_find(table, name) != NULL;
 }
 
+bool rabbitmq_conf_ignores(const char *name)
+{
+    return mapping_ignores(table, name) && !text_matches(name, DEFINITIONS " cluster_formation.*");
+}
+
 static const char *value_of(struct conversion *c, const char *patterns, const char *fallback)
 {
     return setting_value(c, ORIGIN_RABBITMQ, patterns, fallback);
@@ -198,6 +203,7 @@ static void convert_definitions(struct conversion *c, const struct setting *s, j
         mem_free(text);
         buf_fini(&ignored);
         json_array_extend(users, json_object_get(definitions, "users"));
+        json_array_extend(c->rabbitmq_vhosts, json_object_get(definitions, "vhosts"));
         json_decref(definitions);
     }
 }
@@ -363,6 +369,7 @@ void rabbitmq_conf_convert(struct conversion *c)
     convert_mechanisms(c);
     convert_access(c);
     convert_loopback_users(c);
+    rabbitmq_queue_type_convert(c, has_setting(c, DEFINITIONS));
     rabbitmq_identity_convert(c);
     conversion_note_data_dir(c, ORIGIN_RABBITMQ);
     mapping_apply(c, ORIGIN_RABBITMQ, table);

@@ -16,6 +16,18 @@ bool redis_conf_knows(const char *name)
            mapping_find(table, name) != NULL;
 }
 
+bool redis_conf_ignores(const char *name)
+{
+    return mapping_ignores(table, name) && !text_matches(name, "tls-auth-clients*");
+}
+
+bool redis_conf_maps(const char *name)
+{
+    const struct mapping *row = mapping_find(table, name);
+
+    return row != NULL && row->option != NULL;
+}
+
 /* Each line sets the limits of one class of clients. */
 static bool is_own_output_limit(const struct setting *s)
 {
@@ -181,9 +193,21 @@ static void convert_access(struct conversion *c)
     listener_access_set(c, "resp", "anonymous", "local");
 }
 
-/* Returns the setting with which the user accepts the loss of recent writes, or NULL. */
-static const struct setting *find_weak_persistence(struct conversion *c, const struct setting *fsync)
+bool redis_conf_accepts_loss(const struct conversion *c)
 {
+    const char *fsync = setting_peek(c, ORIGIN_REDIS, "appendfsync", NULL);
+    const char *aof = setting_peek(c, ORIGIN_REDIS, "appendonly", NULL);
+
+    if (fsync != NULL)
+        return text_matches(fsync, "everysec no");
+    if (aof != NULL)
+        return text_matches(aof, "no");
+    return setting_peek(c, ORIGIN_REDIS, "save", "yes")[0] == '\0';
+}
+
+static void convert_storage(struct conversion *c)
+{
+    const char *policy = take_word(c, "appendfsync", "always everysec no", "");
     const struct setting *aof = setting_take(c, ORIGIN_REDIS, "appendonly");
     const struct setting *save = setting_take(c, ORIGIN_REDIS, "save");
     const char *reason = "every write is persisted; kv.persistence none turns that off";
@@ -192,32 +216,24 @@ static const struct setting *find_weak_persistence(struct conversion *c, const s
         conversion_report(c, SEVERITY_IGNORED, aof, reason);
     if (save != NULL)
         conversion_report(c, SEVERITY_IGNORED, save, reason);
-    if (fsync != NULL)
-        return text_matches(fsync->value, "everysec no") ? fsync : NULL;
-    if (aof != NULL)
-        return text_matches(aof->value, "no") ? aof : NULL;
-    return save != NULL && save->value[0] == '\0' ? save : NULL;
-}
-
-static void convert_storage(struct conversion *c)
-{
-    const char *policy = take_word(c, "appendfsync", "always everysec no", "");
-    const struct setting *fsync = setting_take(c, ORIGIN_REDIS, "appendfsync");
-    const struct setting *weak = find_weak_persistence(c, fsync);
-
     if (text_matches(policy, "always"))
-        conversion_set(c, fsync, "kv.ack", "synced");
-    else if (weak != NULL)
-        conversion_set(c, weak, "kv.ack", "leader");
+        conversion_put(c, "kv.ack", "synced");
+    else if (redis_conf_accepts_loss(c))
+        conversion_put(c, "kv.ack", "leader");
     conversion_note_data_dir(c, ORIGIN_REDIS);
 }
 
+bool redis_conf_is_sharded(const struct conversion *c)
+{
+    return text_matches(setting_peek(c, ORIGIN_REDIS, "cluster-enabled", "no"), "yes") ||
+           setting_peek(c, ORIGIN_REDIS, "nodes", NULL) != NULL;
+}
+
 /* Only the clients of a Redis Cluster follow redirects. The Sentinel port needs no login, so it opens only in
- * place of a Sentinel. A container is converted at each start, when a new mode would move its keys. */
+ * place of a Sentinel. For the image, container/redis_mode.c decides. */
 static void choose_mode(struct conversion *c)
 {
-    if (c->in_container || text_matches(setting_peek(c, ORIGIN_REDIS, "cluster-enabled", "no"), "yes") ||
-        setting_peek(c, ORIGIN_REDIS, "nodes", NULL) != NULL)
+    if (c->in_container || redis_conf_is_sharded(c))
         return;
     conversion_set(c, NULL, "resp.mode", "primary");
     if (setting_peek(c, ORIGIN_REDIS, "sentinel", NULL) == NULL)

@@ -14,6 +14,11 @@ char **redis_conf_split(struct conversion *c, const char *where, const char *lin
 void redis_acl_add_user(struct conversion *c, const char *where, char **words);
 
 bool redis_conf_knows(const char *name);
+bool redis_conf_ignores(const char *name);
+bool redis_conf_maps(const char *name); /* to an option, by itself */
+bool redis_conf_is_sharded(const struct conversion *c);
+/* Whether the persistence settings accept the loss of recent writes. */
+bool redis_conf_accepts_loss(const struct conversion *c);
 void redis_conf_convert(struct conversion *c);
 
 #endif
