@@ -50,7 +50,8 @@ gomsgctl_SOURCES += %D%/migrate/redis/database_map.c %D%/migrate/redis/database_
 gomsgctl_SOURCES += %D%/convert/former_nodes.c %D%/convert/former_nodes.h %D%/convert/input_files.c \
 	%D%/convert/redis_roles.c %D%/convert/cluster_plan.c %D%/convert/cluster_plan.h %D%/convert/cluster_hosts.c \
 	%D%/convert/node_conflicts.c %D%/convert/redis_sentinel.c %D%/convert/redis_databases.c \
-	%D%/convert/redis_databases.h %D%/convert/redis_database_users.c %D%/convert/rabbitmq_queue_type.c
+	%D%/convert/redis_databases.h %D%/convert/redis_database_users.c %D%/convert/rabbitmq_queue_type.c \
+	%D%/container/redis_mode.c
 gomsgctl_SOURCES += %D%/migrate/redis/module_data.c %D%/migrate/redis/module_data.h
 gomsgctl_SOURCES += %D%/backup_bucket.c %D%/backup_bucket.h %D%/backup_copy.c %D%/backup_remote.c %D%/backup_remote.h
 gomsgctl_SOURCES += %D%/backup_report.c %D%/backup_report.h %D%/restore.c %D%/restore_part.c %D%/restore_part.h

@@ -57,10 +57,15 @@ const char *rabbitmq_image_keep_default_user(struct conversion *c, const char *d
 /* Sets c->guest_password_user. Call after rabbitmq_image_keep_default_user. */
 void rabbitmq_image_track_password(struct conversion *c, const char *data_dir);
 
+/* ---- redis_mode.c ---- */
+/* `options` are those of gomsgd, followed by NULL. */
+void image_choose_redis_mode(struct conversion *c, const char *data_dir, char **options);
+
 /* ---- data_markers.c ---- */
 bool data_holds_node(struct conversion *c, const char *data_dir);
 /* Whether the data was created in place of that server. */
 bool data_replaces(struct conversion *c, const char *data_dir, enum origin o);
+bool data_has_chosen_mode(struct conversion *c, const char *data_dir);     /* the image chose primary mode */
 const char *data_default_user(struct conversion *c, const char *data_dir); /* NULL: not recorded */
 /* The user that may have been created with the password "guest", or "". NULL for new data. */
 const char *data_guest_password_user(struct conversion *c, const char *data_dir);

@@ -6,6 +6,7 @@
 #include "ctl/container/container.h"
 
 #define DEFAULT_USER_FILE "default-user"
+#define CHOSEN_MODE_FILE "image-chose-primary"
 #define GUEST_PASSWORD_FILE "guest-password-user"
 
 static bool has_file(struct conversion *c, const char *data_dir, const char *name)
@@ -32,6 +33,11 @@ static const char *marker_name(struct conversion *c, enum origin o)
 bool data_replaces(struct conversion *c, const char *data_dir, enum origin o)
 {
     return has_file(c, data_dir, marker_name(c, o));
+}
+
+bool data_has_chosen_mode(struct conversion *c, const char *data_dir)
+{
+    return has_file(c, data_dir, CHOSEN_MODE_FILE);
 }
 
 const char *data_default_user(struct conversion *c, const char *data_dir)
@@ -70,6 +76,8 @@ void data_write_markers(struct conversion *c, const char *data_dir, const char *
         write_file(c, data_dir, GUEST_PASSWORD_FILE, c->guest_password_user);
     if (data_default_user(c, data_dir) == NULL)
         write_file(c, data_dir, DEFAULT_USER_FILE, default_user);
+    if (!data_holds_node(c, data_dir))
+        write_file(c, data_dir, CHOSEN_MODE_FILE, c->chose_primary_mode ? "" : NULL);
     for (enum origin o = 0; o < ORIGIN_COUNT && !data_holds_node(c, data_dir); o++)
         write_file(c, data_dir, marker_name(c, o), c->uses[o] ? "" : NULL);
 }

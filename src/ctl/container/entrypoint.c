@@ -180,6 +180,7 @@ static const char *prepare(struct conversion *c, char **options)
         default_user = rabbitmq_image_keep_default_user(c, data_dir);
         rabbitmq_image_track_password(c, data_dir);
     }
+    image_choose_redis_mode(c, data_dir, options);
     files = convert_settings(c, dir);
     ok = log_findings(c, has_data);
     if (ok) {

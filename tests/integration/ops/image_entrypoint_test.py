@@ -227,6 +227,41 @@ def a_shared_environment_does_not_open_existing_data():
         assert c.shell("redis-cli get k").stdout == "v\n" and "created without it" in c.log()
 
 
+def redis_mode(c):
+    """The mode of the data, and whether the Sentinel port is open."""
+    mode = json.loads(c.shell("gomsgctl --json keys mode").stdout)["mode"]
+    return mode, c.shell("redis-cli -p 26379 ping").returncode == 0
+
+
+@test
+def only_new_data_gets_primary_mode():
+    with Container() as c:
+        assert c.start("redis-server") and redis_mode(c) == ("primary", False)
+        assert c.start("redis-server") and redis_mode(c) == ("primary", False) and "resp.mode" not in c.log()
+        assert c.start("redis-server", GOMSG_RESP_SENTINEL_PORT="26379") and redis_mode(c) == ("primary", True)
+        assert c.start("redis-server", GOMSG_RESP_MODE="cluster") and redis_mode(c) == ("cluster", False)
+        assert c.start("redis-server") and redis_mode(c) == ("cluster", False)
+
+
+@test
+def a_mode_that_the_image_did_not_choose_is_kept():
+    with Container() as c:
+        assert c.start() and c.start("redis-server") and redis_mode(c) == ("cluster", False)
+        c.reset()
+        assert c.start("redis-server", GOMSG_RESP_MODE="primary") and redis_mode(c) == ("primary", True)
+        assert c.start("redis-server") and redis_mode(c) == ("primary", True)
+        c.reset()
+        c.mount("/etc/gomsg/gomsg.yaml", "resp: {mode: cluster}")
+        assert c.start("redis-server") and redis_mode(c) == ("cluster", False)
+
+
+@test
+def a_node_that_may_join_a_cluster_chooses_no_mode():
+    with Container() as c:
+        assert c.start("redis-server", GOMSG_CLUSTER_SEEDS="127.0.0.1:9000", GOMSG_CLUSTER_SECRET="s" * 32)
+        assert redis_mode(c) == ("cluster", False) and 'setting="GOMSG_RESP_MODE"' in c.log()
+
+
 @test
 def a_difference_stops_only_a_new_node():
     with Container() as c:
