@@ -368,8 +368,9 @@ log:
   # Reloadable
   cleaner_memory: 64MiB
   # Interval at which files are rewritten to remove deleted keys, deleted records and acknowledged
-  # messages; 0: only to free disk space. Reloadable erase_interval: 1h Maximum number of logs kept
-  # memory-mapped for fast small appends
+  # messages; 0: only to free disk space. Reloadable
+  erase_interval: 1h
+  # Maximum number of logs kept memory-mapped for fast small appends
   hot_max: 256
 
 # Clustering. A node without seeds is standalone and uses only total_partitions.

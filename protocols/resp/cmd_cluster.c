@@ -11,22 +11,24 @@
 #include "base/mem.h"
 #include "cluster/topology/slot_map.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/forward/forward.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/redisson.h"
 #include "protocols/resp/replica_address.h"
 
 /* StackExchange.Redis becomes a cluster client if CLUSTER NODES succeeds, and then refuses other databases and
- * commands with several slots. Its older versions tell their name only in the default client name. */
-static bool detects_cluster(const struct session *s)
+ * commands with several slots. Its older versions tell their name only in the default client name. The
+ * forwarding listener is for such clients: they may be unable to reach any other address. */
+static bool must_stay_plain(const struct session *s)
 {
-    return (s->lib_name != NULL && strstr(s->lib_name, "SE.Redis") != NULL) ||
+    return (!s->is_handed_over && forward_has_accepted(s)) || (s->lib_name != NULL && strstr(s->lib_name, "SE.Redis") != NULL) ||
            (s->name != NULL && strstr(s->name, "SE.Redis") != NULL);
 }
 
 static bool is_on(struct exec *x)
 {
-    if (cluster_has_slots(x->w->front) || (cluster_on(x->w->front) && !detects_cluster(x->s)))
+    if (cluster_has_slots(x->w->front) || (cluster_on(x->w->front) && !must_stay_plain(x->s)))
         return true;
     reply_error(&x->r, "ERR This instance has cluster support disabled");
     return false;

@@ -438,25 +438,29 @@ struct scan_walk {
  * split: P is the number of partitions at formation, or PARTITION_COUNT_MAX in the cursor of an added one, which has this flag. */
 #define CURSOR_ADDED (UINT64_C(1) << 52)
 
-/* Below that flag, the cursor of a replica address names its master, whose partitions the scan began with. */
+/* Below that flag, a cluster's cursor has a tag for the process, whose hash function orders the keys, and for the
+ * master whose partitions the scan began with. */
 enum { CURSOR_MASTER_SHIFT = 44, CURSOR_MASTER_MAX = 255 };
 /* With this flag, those bits are a remote_cursor.leader_tag instead. */
 #define CURSOR_MOVED (UINT64_C(1) << 43)
 
-static uint64_t master_tag(uint32_t node)
+static uint64_t cursor_tag(const struct exec *x)
 {
-    return (uint64_t)(1 + node % CURSOR_MASTER_MAX) << CURSOR_MASTER_SHIFT;
+    struct topology_store *t = x->w->front->o.topology;
+    uint32_t node = topology_node_id(t), master = at_replica_address(x->s) ? replica_own_master(x->s) : node;
+
+    return (1 + (topology_node_epoch(t) * 101 + node * 16 + master) % CURSOR_MASTER_MAX) << CURSOR_MASTER_SHIFT;
 }
 
 /* Removes the tag. False: an error was written. */
-static bool check_master_tag(struct exec *x, uint32_t master, uint64_t *cursor)
+static bool check_cursor_tag(struct exec *x, uint64_t *cursor)
 {
     uint64_t tag = *cursor & (uint64_t)CURSOR_MASTER_MAX << CURSOR_MASTER_SHIFT;
 
     *cursor -= tag;
-    if (tag == 0 || tag == master_tag(master))
+    if (tag == 0 || tag == cursor_tag(x))
         return true;
-    reply_error(&x->r, "ERR This cursor belongs to the keys of another master; start again with cursor 0");
+    reply_error(&x->r, "ERR This cursor is from another node or another master; start again with cursor 0");
     return false;
 }
 
@@ -621,7 +625,6 @@ void cmd_scan(struct exec *x)
     struct scan_options o;
     size_t at = x->r.out->len;
     uint64_t cursor;
-    uint32_t master = 0;
     bool is_master = cluster_has_slots(x->w->front) && !at_replica_address(x->s) && !x->in_exec, is_first, is_done;
 
     if (!scan_cursor(x, x->argv[1], &cursor) || !scan_options(x, 2, &o))
@@ -631,11 +634,8 @@ void cmd_scan(struct exec *x)
         walk.leader_tag = (uint8_t)(cursor >> CURSOR_MASTER_SHIFT);
         cursor &= ~(CURSOR_MOVED | (uint64_t)CURSOR_MASTER_MAX << CURSOR_MASTER_SHIFT);
     }
-    if (cluster_has_slots(x->w->front)) {
-        master = at_replica_address(x->s) ? replica_own_master(x->s) : topology_node_id(x->w->front->o.topology);
-        if (!check_master_tag(x, master, &cursor))
-            return;
-    }
+    if (cluster_on(x->w->front) && !check_cursor_tag(x, &cursor))
+        return;
     walk.count = o.count;
     walk.keys.pattern = o.pattern;
     walk.keys.no_type = o.type.data != NULL;
@@ -647,8 +647,6 @@ void cmd_scan(struct exec *x)
     }
     decode_cursor(&walk, formed, cursor);
     walk.limit = walk.partitions;
-    if (is_master)
-        scan_tracker_note_page(x->s, is_first);
     is_done = is_master ? scan_master(x, &walk) : exec_each_partition(x, walk.index, scan_partition, &walk);
     if (x->outcome != EXEC_PARKED)
         remote_scan_end(x->s);
@@ -657,9 +655,13 @@ void cmd_scan(struct exec *x)
             exec_keep_last_error(x, at);
         return;
     }
-    cursor = encode_cursor(&walk, formed) + (at_replica_address(x->s) ? master_tag(master) : 0);
+    cursor = encode_cursor(&walk, formed);
     if (walk.leader_tag != 0 || cursor == 0) /* a cursor of 0 would end the scan */
         cursor += CURSOR_MOVED + ((uint64_t)walk.leader_tag << CURSOR_MASTER_SHIFT);
+    else if (cluster_on(x->w->front) && !x->in_script) /* Lua prints only 14 digits */
+        cursor += cursor_tag(x);
+    if (is_master)
+        scan_tracker_note_page(x->s, is_first);
     if (is_master && !walk.stopped)
         scan_tracker_note_end(x->s);
     scan_reply_head(&x->r, at, walk.stopped ? cursor : 0, walk.keys.replied);

@@ -1,5 +1,7 @@
-/* BUS_SCANS: (be16 client slot | be64 topology index at the scan's first page | u8 is new)... */
+/* BUS_SCANS: (be16 client slot | be64 topology index at the scan's first page | u8 scans since the last message)... */
 #include "protocols/resp/scan_tracker.h"
+
+#include <string.h>
 
 #include "base/clock.h"
 #include "base/hash.h"
@@ -17,13 +19,16 @@
 #define STILL_LEADS UINT64_MAX
 
 enum { FIRST_START_EPOCH = 2 }; /* a node is added, and then registers itself */
-enum { CLIENT_SLOTS = 1024, SEND_GAP_US = 100000, REPEAT_GAP_US = 1000000 };
+enum { CLIENT_SLOTS = 1024, NODE_SLOTS = 16, SEND_GAP_US = 100000, REPEAT_GAP_US = 1000000 };
 
 /* Times are those of clock_mono_us. 0 means none, also as an index. */
 struct client_scans {
     uint64_t own_index, own_page_us; /* its latest scan of this node */
     uint64_t unsent_index;           /* the earliest of those that the other nodes have yet to hear of */
     uint64_t other_index, heard_us;  /* its earliest scan of another node since it completed one here */
+    uint64_t other_since_us;
+    uint8_t unsent_count;
+    uint8_t unmatched[NODE_SLOTS]; /* by node: scans begun there, less those completed here since */
     bool is_running, has_completed;  /* on this node */
 };
 
@@ -79,9 +84,9 @@ static void encode_scans(struct scan_tracker *t, struct buf *out)
             continue;
         buf_put_be16(out, slot);
         buf_put_be64(out, c->unsent_index != 0 ? c->unsent_index : c->own_index);
-        buf_put_u8(out, c->unsent_index != 0);
+        buf_put_u8(out, c->unsent_count);
         t->sent_us = c->unsent_index != 0 ? now_us : t->sent_us;
-        c->unsent_index = 0;
+        c->unsent_index = c->unsent_count = 0;
     }
     t->repeated_us = repeats ? now_us : t->repeated_us;
 }
@@ -124,6 +129,7 @@ void scan_tracker_note_page(const struct session *s, bool is_first) NO_THREAD_SA
     t->activity_us = t->own_page_us = c->own_page_us = clock_mono_us();
     if (is_first) {
         c->is_running = true;
+        c->unsent_count += c->unsent_count < UINT8_MAX;
         c->own_index = topology_view(s->w->front->o.topology)->index;
         c->unsent_index = c->unsent_index != 0 ? c->unsent_index : c->own_index;
     }
@@ -134,11 +140,17 @@ void scan_tracker_note_end(const struct session *s)
 {
     struct scan_tracker *t = s->w->front->scan_tracker;
     struct client_scans *c = &t->clients[slot_of(s)];
+    bool awaits_more = false;
 
     mutex_lock(&t->mutex);
     c->is_running = false;
     c->has_completed = true;
-    c->other_index = 0;
+    /* A client may abandon scans, so the counts expire. */
+    for (size_t i = 0; i < NODE_SLOTS; i++) {
+        c->unmatched[i] = is_within(c->other_since_us, PAUSE_MAX_US) ? MAX_OF(c->unmatched[i], 1) - 1 : 0;
+        awaits_more |= c->unmatched[i] != 0;
+    }
+    c->other_index = awaits_more ? c->other_index : 0;
     mutex_unlock(&t->mutex);
 }
 
@@ -149,22 +161,28 @@ static void hear_scans(void *front, const struct bus_peer *from, struct bus_requ
     struct scan_tracker *t = f->scan_tracker;
     struct reader r = reader_of(payload);
 
-    (void)from;
     if (request != NULL)
         bus_reply(f->bus, request, 0, SLICE_NONE);
     mutex_lock(&t->mutex);
     while (reader_left(&r) != 0) {
         struct client_scans *c = &t->clients[reader_be16(&r) % CLIENT_SLOTS];
         uint64_t index = reader_be64(&r);
-        bool is_new = reader_u8(&r) != 0;
+        uint8_t count = reader_u8(&r), *unmatched = &c->unmatched[from->node_id % NODE_SLOTS];
 
         if (r.bad)
             break;
-        if ((is_new || !c->has_completed) &&
-            (c->other_index == 0 || index < c->other_index || !is_within(c->heard_us, PAUSE_MAX_US)))
-            c->other_index = index;
+        if (!is_within(c->heard_us, PAUSE_MAX_US))
+            c->other_index = 0;
         c->heard_us = clock_mono_us();
-        t->activity_us = is_new ? c->heard_us : t->activity_us;
+        if (count == 0 && c->has_completed) /* a repetition */
+            continue;
+        if (c->other_index == 0) {
+            memset(c->unmatched, 0, sizeof(c->unmatched));
+            c->other_since_us = c->heard_us;
+        }
+        c->other_index = c->other_index == 0 ? index : MIN_OF(c->other_index, index);
+        *unmatched = (uint8_t)MIN_OF(*unmatched + count, UINT8_MAX);
+        t->activity_us = count != 0 ? c->heard_us : t->activity_us;
     }
     mutex_unlock(&t->mutex);
 }

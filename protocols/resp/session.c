@@ -228,10 +228,13 @@ static void session_tick(struct conn *c, uint64_t now_us)
 
 static void session_starved(struct conn *c)
 {
-    struct reply r = session_reply(c->session);
+    struct session *s = c->session;
+    struct reply r = session_reply(s);
 
+    if (s->authenticated) /* for the client's retry */
+        (void)maxmemory_make_room(s->w->front, s->db, 3 * (uint64_t)s->scan.wanted);
     reply_err(&r, ERR_NOMEM);
-    session_count_error(((struct session *)c->session)->w, (const uint8_t *)"OOM ", 4);
+    session_count_error(s->w, (const uint8_t *)"OOM ", 4);
 }
 
 static void log_protocol_error(struct conn *c, const char *what)

@@ -263,6 +263,7 @@ struct resp_front {
     struct mutex rare;                 /* for changes of look_ns and of the pause, and for `codes` */
     struct pool_state pools[MEMORY_POOLS]; /* atomics; maxmemory_enforce */
     bool cache_is_shrinking;           /* the same: a database with its own limit evicts to make room for others */
+    uint64_t room_wanted, room_wanted_until_us; /* atomic; maxmemory_make_room */
     bool has_bound_sessions;           /* atomic; some session was bound to a database other than 0 */
     uint32_t listener_databases;       /* config_listener_databases */
     struct bus *bus;                   /* borrowed; NULL on a standalone node */

@@ -35,13 +35,16 @@ static bool claim_command(struct exec *x, uint64_t bytes)
 }
 
 /* Claims memory for a command. Returns true if the command is rejected, or parked until deleted values are
- * freed. A command of a script or transaction cannot wait. */
+ * freed or a cache has made room. A command of a script or transaction cannot wait. */
 static bool refuse_claim(struct exec *x, uint64_t bytes)
 {
     bool freeing = !x->in_exec && x->guards_count != 0 && resp_is_freeing(x->w->front);
 
     if (claim_command(x, bytes))
         return false;
+    /* The request, the value and its copy for the log. */
+    freeing |= (x->cmd->flags & CMD_DENYOOM) && maxmemory_make_room(x->w->front, x->s->db, 3 * bytes) &&
+               !x->in_exec && x->guards_count != 0;
     if (freeing && cluster_retry_later(x))
         return true;
     reply_err(&x->r, ERR_NOMEM);

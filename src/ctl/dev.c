@@ -432,14 +432,14 @@ static int show_status(const struct dev *d)
     return 0;
 }
 
-/* Somewhere between the registered services and the ephemeral ports. */
+/* Above the usual services. The replica addresses, 10000 higher, stay below the ephemeral ports. */
 static bool choose_ports(struct dev *d)
 {
     for (int i = 0; i < AUTO_TRIES; i++) {
         uint16_t r;
 
         rand_secure((uint8_t *)&r, sizeof(r));
-        d->base_port = 20000 + r % 12000;
+        d->base_port = 20000 + r % 2500;
         if (taken_port(d, d->nodes) == 0)
             return true;
     }

@@ -28,6 +28,7 @@
 #include "base/mem.h"
 #include "base/local_peer.h"
 #include "io/internal.h"
+#include "io/conn_relay.h"
 #include "io/periodic.h"
 
 enum {
@@ -678,11 +679,19 @@ static void store_peer(struct conn_impl *c, const struct sockaddr_storage *peer)
     }
 }
 
-static uint64_t next_conn_id(void)
+static uint64_t redis_id_offset;
+
+/* Far above the ids of other protocols, and exact in a double. */
+void conn_randomize_redis_ids(uint32_t random)
+{
+    redis_id_offset = (UINT64_C(1) << 40) + ((uint64_t)(random % (1u << 22)) << 30);
+}
+
+static uint64_t next_conn_id(const struct conn_ops *ops)
 {
     static _Atomic uint64_t last;
 
-    return atomic_fetch_add_explicit(&last, 1, memory_order_relaxed) + 1;
+    return atomic_fetch_add_explicit(&last, 1, memory_order_relaxed) + 1 + (ops->protocol == CONN_RESP ? redis_id_offset : 0);
 }
 
 void conn_watch_as_usual(struct conn_impl *c)
@@ -701,7 +710,7 @@ static struct conn_impl *conn_new(struct worker *w, int fd, const struct conn_op
     MAGIC_INIT(&c->pub, CONN_MAGIC);
     c->pub.ops = ops;
     c->pub.worker = w;
-    c->pub.id = next_conn_id();
+    c->pub.id = next_conn_id(ops);
     c->pub.opened_us = c->pub.last_input_us = w->now_us;
     c->fd = fd;
     c->listener = l;

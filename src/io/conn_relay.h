@@ -20,6 +20,10 @@ struct conn_origin {
     struct listener_policy policy; /* with a session: of the listener that accepted it */
 };
 
+/* A relayed client may use an id that it got on another node, which must not name a stranger here. Call before
+ * the workers start. */
+void conn_randomize_redis_ids(uint32_t random);
+
 /* Fills in everything but node_id. */
 void conn_describe_origin(const struct conn *c, struct conn_origin *ret);
 /* From now on, the functions named above describe this client instead of the socket. Copies `origin`. */

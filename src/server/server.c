@@ -35,6 +35,7 @@
 #include "cluster/topology/slot_map.h"
 #include "config/change.h"
 #include "config/seeds.h"
+#include "io/conn_relay.h"
 #include "io/inline_mail.h"
 #include "io/periodic.h"
 #include "io/proxy_accept.h"
@@ -291,8 +292,13 @@ static int open_workers(struct server *s)
 
     if (o.count == 0)
         o.count = MIN_OF(cgroup_available_cpus(), 256u);
-    if (server_is_clustered(s))
+    if (server_is_clustered(s)) {
+        uint32_t random;
+
         o.extra += data_thread_count(s->config, o.count) + links_are_enabled(s);
+        rand_secure(&random, sizeof(random));
+        conn_randomize_redis_ids(random);
+    }
     err = workers_new(&o, &s->workers);
     if (err < 0)
         diag_error("cannot create the worker threads", "err=\"%s\"", err_text(err));

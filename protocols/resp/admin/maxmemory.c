@@ -19,6 +19,7 @@
 #include "protocols/resp/database_binding.h"
 
 #define REMEASURE_US 1000
+#define ROOM_WANTED_US 5000000
 
 enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
 
@@ -209,10 +210,11 @@ static bool limit_own_pool(struct resp_front *f, const struct limits *l, uint32_
 {
     uint64_t max = l->maxmemory[db], bytes = l->memory.pool_led_bytes[db];
     uint64_t limit = max == 0 ? UINT64_MAX : scaled(max, (double)MAX_OF(l->memory.led, 1u) / partitions_with_keys(f));
+    uint64_t wanted = clock_mono_us() < LOAD(f->room_wanted_until_us) ? LOAD(f->room_wanted) : 0;
     bool evicts = l->policies.of[db] != KV_NOEVICTION;
 
     if (evicts && l->room != UINT64_MAX)
-        limit = MIN_OF(limit, scaled(minus(l->room, l->memory.pool_led_bytes[MEMORY_POOL_SHARED]),
+        limit = MIN_OF(limit, scaled(minus(l->room, l->memory.pool_led_bytes[MEMORY_POOL_SHARED] + wanted),
                                      (double)max / l->cache_maxmemory));
     return apply_limit(f, l, db, limit, evicts, bytes > limit || (evicts && limit == 0 && l->memory.led != 0));
 }
@@ -252,6 +254,23 @@ bool maxmemory_budget_allows(const struct resp_front *f, uint32_t db, uint64_t b
 {
     return LOAD(f->pools[partitions_pool_of(f->o.partitions, db)].evicts) ||
            engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY) >= bytes;
+}
+
+bool maxmemory_make_room(struct resp_front *f, uint32_t db, uint64_t bytes)
+{
+    struct partitions_memory m;
+    uint64_t cached = 0, now_us = clock_mono_us();
+
+    if (config_databases(f->o.config) == NULL)
+        return false;
+    partitions_measure_memory(f->o.partitions, &m);
+    for (uint32_t other = 0; other < KV_DATABASES; other++)
+        cached += other != db && LOAD(f->pools[other].evicts) ? m.pool_led_bytes[other] : 0;
+    if (cached == 0 || bytes > budget_data_limit()) /* it would empty them in vain */
+        return false;
+    STORE(f->room_wanted, now_us < LOAD(f->room_wanted_until_us) ? MAX_OF(bytes, LOAD(f->room_wanted)) : bytes);
+    STORE(f->room_wanted_until_us, now_us + ROOM_WANTED_US);
+    return true;
 }
 
 bool resp_evicts_any_key(const struct resp_front *f)

@@ -80,6 +80,11 @@ static void session_closed(struct conn *c, int reason)
         release_slot(fw);
 }
 
+bool forward_has_accepted(const struct session *s)
+{
+    return s->w->front->forward != NULL && s->c->ops == &s->w->front->forward->session_ops;
+}
+
 int forward_serve(struct forward *fw, struct conn *c)
 {
     return conn_switch(c, &fw->session_ops, fw->front);

@@ -37,6 +37,16 @@ static bool is_plain_client(const struct session *s)
            s->c->ops == &s->w->front->ops && !session_is_internal(s);
 }
 
+/* With this command, the transaction could not be handed over at its first write. */
+static bool outgrows_state(const struct exec *x)
+{
+    uint64_t bytes = transaction_bytes(x->s);
+
+    for (uint32_t i = 0; i < x->argc; i++)
+        bytes += sizeof(struct slice) + x->argv[i].len;
+    return bytes > SESSION_STATE_MAX / 2;
+}
+
 static bool needs_primary(const struct exec *x)
 {
     switch (x->cmd->id) {
@@ -51,10 +61,16 @@ static bool needs_primary(const struct exec *x)
     case COMMAND_SCRIPT_LOAD:
     case COMMAND_SCRIPT_EXISTS:
     case COMMAND_SCRIPT_FLUSH:
+    /* A cursor is valid on one node, and the next page may be read after a write. */
+    case COMMAND_SCAN:
+    case COMMAND_HSCAN:
+    case COMMAND_SSCAN:
+    case COMMAND_ZSCAN:
+    case COMMAND_FT_AGGREGATE:
+    case COMMAND_FT_CURSOR:
         return true;
-    default: /* a transaction that grows further could not be handed over at its first write */
-        return primary_command_writes(x) ||
-               (x->s->in_multi && transaction_bytes(x->s) > SESSION_STATE_MAX / 2);
+    default:
+        return primary_command_writes(x) || (x->s->in_multi && outgrows_state(x));
     }
 }
 
@@ -99,7 +115,9 @@ static int await_relayed_writes(struct exec *x, struct forward *fw)
 
 static bool reads_keys(const struct exec *x)
 {
-    return (x->cmd->flags & CMD_READONLY) && !(x->cmd->flags & CMD_LOADING);
+    if (x->cmd->id == COMMAND_EXEC)
+        return (transaction_flags(x->s) & CMD_READONLY) != 0;
+    return (x->cmd->flags & (CMD_READONLY | CMD_LOADING)) == CMD_READONLY && !x->s->in_multi;
 }
 
 /* ---- commands ---- */

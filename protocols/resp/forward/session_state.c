@@ -7,6 +7,7 @@
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/database_binding.h"
+#include "protocols/resp/forward/forward.h"
 #include "protocols/resp/transaction.h"
 
 /* The single bytes of a policy. Its strings are for other protocols. */
@@ -136,6 +137,8 @@ static void read_queued_command(struct session *s, struct reader *r)
     x.cmd = r->bad || x.argc == 0 ? NULL : command_resolve(argv, x.argc);
     if (x.cmd == NULL || x.cmd->handler == NULL || !command_arity_ok(x.cmd, x.argc) || !s->in_multi)
         r->bad = true;
+    else if (forward_refuse_node_command(&x))
+        transaction_fail(s);
     else
         transaction_queue(&x);
     buf_fini(&reply);

@@ -242,7 +242,8 @@ static bool replays_verbatim(const struct exec *x)
     case COMMAND_SET: /* with a time in the past, the key expires after the command */
         return x->argc == 3 || (x->argc == 4 && exec_arg_is(x, 3, "keepttl")) ||
                (x->argc == 5 && exec_arg_is(x, 3, "pxat") && !has_effect(x, EFFECT_KV_DEL_MANY));
-    case COMMAND_COPY:
+    case COMMAND_COPY: /* a bound session has another index for its database */
+        return x->s->binding == 0;
     case COMMAND_MOVE:
     case COMMAND_RENAME:
     case COMMAND_RENAMENX:

@@ -62,7 +62,7 @@ static bool check_offsets(struct exec *x, struct topic_use *u, const struct kv_s
 static void hold_for_start(struct exec *x, struct log *l)
 {
     if (x->w->hold != NULL && !log_replicated(l))
-        hold_note(x->w, l, log_end(l) + 1, true);
+        hold_add(x->w, l, log_end(l) + 1);
 }
 
 static int trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim *how, int64_t *ret_count)
@@ -141,15 +141,13 @@ static uint32_t add_pipelined(const struct exec *x, struct topic_keys *all, uint
     return n;
 }
 
-/* kv.ack selects the ack level, not the topic's default. */
+/* The database's ack level applies, not the topic's default. */
 static void hold_for_entries(struct exec *x, struct log *l, int64_t end)
 {
     const struct resp_front *f = x->w->front;
 
-    if (!hold_wanted_in(f, x->s->db))
-        return;
     if (hold_level(x->w) == CONFIG_ACK_SYNCED || log_store_sync_always(f->o.store))
-        hold_note(x->w, l, end, true);
+        hold_add(x->w, l, end);
     else
         log_commit_add_quorum(&x->w->hold->commit, l, end);
 }

@@ -1,8 +1,8 @@
 /* Chooses primary mode for a node that replaces an unsharded Redis.
  *
  * The image converts at each start, and a different resp.mode would move the keys of existing data. So the
- * mode is set only while the data is created, and resp.mode auto keeps it afterwards. An empty node with
- * seeds may be joining a cluster that has data, so it chooses nothing. */
+ * mode is set only while the data is created, and resp.mode auto keeps it afterwards. A node that joins
+ * a cluster takes that cluster's mode, like every cluster-wide option. */
 #include <stdlib.h>
 
 #include "config/config.h"
@@ -28,13 +28,10 @@ static void apply(struct conversion *c, const struct config *config, const char 
 {
     bool is_new = !data_holds_node(c, data_dir), has_own_mode = config->resp_mode != CONFIG_RESP_AUTO;
 
-    c->chose_primary_mode = is_new && !has_own_mode && config->cluster_seeds.count == 0;
-    if (c->chose_primary_mode)
+    if (is_new && !has_own_mode)
         conversion_put(c, "resp.mode", "primary");
-    else if (is_new && !has_own_mode)
-        conversion_report_at(c, SEVERITY_NOTICE, "environment", "GOMSG_RESP_MODE",
-                             "a new cluster shards its keys; set primary on all nodes unless the Redis "
-                             "clients support Redis Cluster");
+    /* A cluster keeps the Sentinel port of its mode, which a joining node does not know yet. */
+    c->chose_primary_mode = is_new && !has_own_mode && config->cluster_seeds.count == 0;
     /* The Sentinel port needs no login, and the former server had none. */
     if ((c->chose_primary_mode || (!is_new && data_has_chosen_mode(c, data_dir))) &&
         config->resp_mode != CONFIG_RESP_PRIMARY && !has_own_sentinel_port(config))

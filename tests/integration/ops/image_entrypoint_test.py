@@ -9,6 +9,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from image_container import Container
+from node import eventually
 from runner import TOP, run_tests, test
 
 RABBITMQ_CHECKS = [
@@ -256,10 +257,10 @@ def a_mode_that_the_image_did_not_choose_is_kept():
 
 
 @test
-def a_node_that_may_join_a_cluster_chooses_no_mode():
+def a_new_cluster_gets_primary_mode():
     with Container() as c:
         assert c.start("redis-server", GOMSG_CLUSTER_SEEDS="127.0.0.1:9000", GOMSG_CLUSTER_SECRET="s" * 32)
-        assert redis_mode(c) == ("cluster", False) and 'setting="GOMSG_RESP_MODE"' in c.log()
+        eventually(lambda: redis_mode(c) == ("primary", True))
 
 
 @test

@@ -109,6 +109,11 @@ def check_session_moves(primary, replica):
     client.send(client.encode("CLIENT", "REPLY", "SKIP") + client.encode("DEL", "w"))
     assert client.call("EXISTS", "w") == 0
 
+    assert connect(replica, ("MULTI",), ("ECHO", "x" * (2 << 20))).call("DEL", "a") == b"QUEUED"
+    client = connect(replica, ("MULTI",), ("DEBUG", "HELP"), ("SET", "a", 1))
+    assert code(client, "EXEC") == "EXECABORT"
+    assert abs(client.call("CLIENT", "ID") - connect(replica).call("CLIENT", "ID")) > 1000, "ids of one node only"
+
     subscriber = connect(replica, ("HELLO", 3), ("SUBSCRIBE", "news"))
     assert code(subscriber, "SET", "a", 1) == "READONLY", "it would lose messages"
 
@@ -117,6 +122,18 @@ def check_session_moves(primary, replica):
     connect(primary, ("GOMSG", "config", "set", "kv.databases", ""))
     for node in replica, primary:
         assert connect(node).pipeline([("GET", "bound"), ("SELECT", 2), ("GET", "bound")]) == [None, OK, b"1"]
+
+
+def check_cursors(primary, replica):
+    keys = {b"page:%d" % i for i in range(200)}
+    connect(primary).pipeline([*(("SET", key, 1) for key in keys), ("WAIT", 2, 0)])
+    cursor, _ = connect(replica, ("READONLY",)).call("SCAN", 0)
+    assert "another node" in str(connect(primary).pipeline([("SCAN", cursor)])[0])
+    client, cursor = connect(replica), 0
+    while cursor != b"0":  # as in django-redis' delete_pattern
+        cursor, page = client.call("SCAN", cursor, "MATCH", "page:*")
+        client.pipeline([("DEL", key) for key in page])
+    assert connect(primary).call("KEYS", "page:*") == []
 
 
 def check_end_of_input(primary, replica):
@@ -130,9 +147,12 @@ def check_end_of_input(primary, replica):
 
 def check_reads_see_relayed_writes(replica):
     writer, reader = connect(replica), connect(replica)
-    for i in range(150):
+    for i in range(100):
         writer.call("SET", "version", i)
         assert reader.call("GET", "version") == b"%d" % i
+        reader.pipeline([("MULTI",), ("GET", "version")])
+        writer.call("INCR", "version")
+        assert reader.call("EXEC") == [b"%d" % (i + 1)]
     assert not is_relayed(reader)
 
 
@@ -144,6 +164,7 @@ def every_kind_of_client_shares_the_nodes():
         check_plain_client(primary, replica)
         check_session_moves(primary, other)
         check_end_of_input(primary, replica)
+        check_cursors(primary, replica)
         for node in replica, other:
             check_reads_see_relayed_writes(node)
         connect(replica, ("GOMSG", "config", "set", "resp.forward_writes", "false"))

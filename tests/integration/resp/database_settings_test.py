@@ -91,6 +91,18 @@ def a_cache_with_too_high_a_limit_makes_room_for_others():
         eventually(lambda: database(jobs, 1)["used_memory"] < 6 * MIB)
 
 
+@test("slow")
+def a_cache_makes_room_for_a_large_write():
+    skip_if_sanitized("freed memory stays resident")
+    cache_settings = "--kv.databases=1 maxmemory=1TiB maxmemory_policy=allkeys-random"
+    with Node(cache_settings, "--node.memory_limit=256MiB").start() as node:
+        cache = connect(node, ("SELECT", 1))
+        for i in range(60):
+            fill(cache, f"page:{i}:", 1000)
+        eventually(lambda: database(cache, 1)["evicted_keys"] > 0)
+        eventually(lambda: connect(node).call("SET", "job", b"x" * (24 * MIB)), retry=("OOM", OSError))
+
+
 @test()
 def a_database_can_be_spared_or_refuse_alone():
     settings = "--kv.databases=1 maxmemory_policy=noeviction; 2 maxmemory=1MiB"
@@ -183,9 +195,10 @@ def a_redis_replica_loses_only_the_bound_database():
         while not (header := replica.line()):
             pass
         replica.read(int(header[1:]))
-        as_cache(node).pipeline([("SET", "page", 1), ("FLUSHALL",)])
-        commands = iter(replica.reply, None)
-        assert next(command for command in commands if command[0].startswith(b"FLUSH")) == [b"FLUSHDB"]
+        as_cache(node).pipeline([("SET", "page", 1), ("COPY", "page", "job", "DB", 0), ("FLUSHALL",)])
+        while not (command := replica.reply())[0].startswith(b"FLUSH"):
+            assert b"0" not in command[-1:], command
+        assert command == [b"FLUSHDB"]
 
 
 def waits(client, *commands):

@@ -248,6 +248,7 @@ def connections_close_when_the_primary_changes():
         clients = [forwarded(m) for m in cluster.members]
         for client in clients:
             client.call("INCR", "a")
+            assert "cluster support disabled" in error_of(client, "CLUSTER", "SLOTS")
             client.call("GOMSG", "cluster", "status")
         primary.gomsg("cluster", "transfer-leader", "0", str(node_id(relay)))
         assert all(client.at_end() for client in clients)
