@@ -81,6 +81,17 @@ EXTRA_DIST += %D%/resp/sentinel/JedisClient.java %D%/resp/sentinel/LettuceClient
 	%D%/resp/sentinel/go_redis_client.go %D%/resp/sentinel/ioredis_client.js %D%/resp/sentinel/redis_py_client.py \
 	%D%/resp/sentinel/rq_app.py %D%/resp/sentinel/run %D%/resp/sentinel/sentinel_catalog.py \
 	%D%/resp/sentinel/sentinel_program.py %D%/resp/sentinel/sidekiq_app.rb
+EXTRA_DIST += %D%/lib/redis_cluster.py %D%/apps/cache_and_queue/cache_app.py \
+	%D%/apps/cache_and_queue/queue_app.py %D%/apps/cache_and_queue/run %D%/resp/cluster_matrix/Driver.java \
+	%D%/resp/cluster_matrix/JedisClient.java %D%/resp/cluster_matrix/LettuceClient.java \
+	%D%/resp/cluster_matrix/RedissonApp.java %D%/resp/cluster_matrix/clients.txt \
+	%D%/resp/cluster_matrix/coredis_client.py %D%/resp/cluster_matrix/driver.go %D%/resp/cluster_matrix/driver.js \
+	%D%/resp/cluster_matrix/driver.py %D%/resp/cluster_matrix/glide_client.py \
+	%D%/resp/cluster_matrix/go_redis_client.go %D%/resp/cluster_matrix/ioredis_client.js \
+	%D%/resp/cluster_matrix/matrix_clients.py %D%/resp/cluster_matrix/node_redis_client.js \
+	%D%/resp/cluster_matrix/phpredis_client.php %D%/resp/cluster_matrix/redis_py_client.py \
+	%D%/resp/cluster_matrix/redis_py_cluster/clients.txt %D%/resp/cluster_matrix/redis_py_cluster_client.py \
+	%D%/resp/cluster_matrix/rueidis_client.go %D%/resp/cluster_matrix/run
 
 compat_run = $(srcdir)/%D%/run --build $(abs_builddir) $(COMPAT_FLAGS)
 
