@@ -64,7 +64,8 @@ static bool refuse_full_target(struct exec *x, uint32_t db)
 {
     const struct partitions *ps = x->w->front->o.partitions;
 
-    if (partitions_pool_of(ps, db) == partitions_pool_of(ps, x->s->db) || !resp_is_out_of_memory(x->w->front, db))
+    if (partitions_pool_of(ps, db) == partitions_pool_of(ps, x->s->db) ||
+        !resp_is_out_of_memory(x->w->front, db))
         return false;
     reply_err(&x->r, ERR_NOMEM);
     return true;

@@ -137,7 +137,8 @@ static bool refuse_growth(struct exec *x)
     bool queues = x->s->in_multi && transaction_queues(x->cmd);
     uint32_t db = x->s->in_multi ? database_of(f, transaction_database(x->s) % KV_DATABASES) : x->s->db;
 
-    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f, db)) && refuse_for_memory(x, db))
+    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f, db)) &&
+        refuse_for_memory(x, db))
         return true;
     if ((flags & CMD_DENYOOM) &&
         GM_UNLIKELY(f->o.store != NULL && !log_store_engine_may_grow(f->o.store, ENGINE_KEYS))) {
@@ -214,7 +215,8 @@ bool exec_refuse(struct exec *x)
         return sentinel_port_refuse(x) || refuse_while_subscribed(x);
     if (GM_UNLIKELY(s->restricted) && acl_refuse(x))
         return true;
-    if ((session_is_bound(s) && binding_refuse(x)) || (GM_UNLIKELY(s->is_handed_over) && forward_refuse_node_command(x)))
+    if ((session_is_bound(s) && binding_refuse(x)) ||
+        (GM_UNLIKELY(s->is_handed_over) && forward_refuse_node_command(x)))
         return true;
     if (GM_UNLIKELY(!partitions_ready(f->o.partitions)) && !(c->flags & CMD_LOADING)) {
         reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
@@ -232,7 +234,8 @@ bool exec_refuse(struct exec *x)
         return true;
     if (at_replica_address(s) && replica_refuse(x))
         return true;
-    if (cluster_on(f) && primary_mode(f) && (forward_intercept(x) || primary_reject_write(x) || primary_reject_read(x)))
+    if (cluster_on(f) && primary_mode(f) &&
+        (forward_intercept(x) || primary_reject_write(x) || primary_reject_read(x)))
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))
         return true;

@@ -28,8 +28,8 @@ struct client_scans {
     uint64_t other_index, heard_us;  /* its earliest scan of another node since it completed one here */
     uint64_t other_since_us;
     uint8_t unsent_count;
-    uint8_t unmatched[NODE_SLOTS]; /* by node: scans begun there, less those completed here since */
-    bool is_running, has_completed;  /* on this node */
+    uint8_t unmatched[NODE_SLOTS];  /* by node: scans begun there, less those completed here since */
+    bool is_running, has_completed; /* on this node */
 };
 
 struct former_role {
@@ -38,8 +38,9 @@ struct former_role {
 };
 
 struct scan_tracker {
-    struct mutex mutex;   /* guards everything; a leaf */
-    uint64_t activity_us; /* of any scan on any node */
+    struct mutex mutex;      /* guards everything; a leaf */
+    uint64_t activity_us;    /* of any scan on any node */
+    uint64_t activity_index; /* the lowest at which one has begun, since the last long silence */
     uint64_t own_page_us, sent_us, repeated_us;
     uint64_t first_index, first_us; /* of the view, and the time, when this process first had a lease */
     struct client_scans clients[CLIENT_SLOTS];
@@ -70,6 +71,12 @@ static bool is_within(uint64_t then_us, uint64_t period_us)
     return then_us != 0 && clock_mono_us() < then_us + period_us;
 }
 
+static void note_activity(struct scan_tracker *t, uint64_t index)
+{
+    t->activity_index = is_within(t->activity_us, ALL_CLIENTS_US) ? MIN_OF(t->activity_index, index) : index;
+    t->activity_us = clock_mono_us();
+}
+
 /* ---- telling the other nodes ---- */
 
 static void encode_scans(struct scan_tracker *t, struct buf *out)
@@ -77,12 +84,12 @@ static void encode_scans(struct scan_tracker *t, struct buf *out)
     bool repeats = !is_within(t->repeated_us, REPEAT_GAP_US);
     uint64_t now_us = clock_mono_us();
 
-    for (uint16_t slot = 0; slot < CLIENT_SLOTS; slot++) {
+    for (unsigned slot = 0; slot < CLIENT_SLOTS; slot++) {
         struct client_scans *c = &t->clients[slot];
 
         if (c->unsent_index == 0 && !(repeats && is_within(c->own_page_us, REPEAT_FOR_US)))
             continue;
-        buf_put_be16(out, slot);
+        buf_put_be16(out, (uint16_t)slot);
         buf_put_be64(out, c->unsent_index != 0 ? c->unsent_index : c->own_index);
         buf_put_u8(out, c->unsent_count);
         t->sent_us = c->unsent_index != 0 ? now_us : t->sent_us;
@@ -126,13 +133,14 @@ void scan_tracker_note_page(const struct session *s, bool is_first) NO_THREAD_SA
     struct client_scans *c = &t->clients[slot_of(s)];
 
     mutex_lock(&t->mutex);
-    t->activity_us = t->own_page_us = c->own_page_us = clock_mono_us();
+    t->own_page_us = c->own_page_us = clock_mono_us();
     if (is_first) {
         c->is_running = true;
         c->unsent_count += c->unsent_count < UINT8_MAX;
         c->own_index = topology_view(s->w->front->o.topology)->index;
         c->unsent_index = c->unsent_index != 0 ? c->unsent_index : c->own_index;
     }
+    note_activity(t, c->own_index);
     send_scans(s->w, is_first && !is_within(t->sent_us, SEND_GAP_US));
 }
 
@@ -182,7 +190,8 @@ static void hear_scans(void *front, const struct bus_peer *from, struct bus_requ
         }
         c->other_index = c->other_index == 0 ? index : MIN_OF(c->other_index, index);
         *unmatched = (uint8_t)MIN_OF(*unmatched + count, UINT8_MAX);
-        t->activity_us = count != 0 ? c->heard_us : t->activity_us;
+        if (count != 0)
+            note_activity(t, index);
     }
     mutex_unlock(&t->mutex);
 }
@@ -197,7 +206,7 @@ void scan_tracker_start(struct resp_front *f)
 static void note_loss(const struct scan_tracker *t, struct former_role *role, uint64_t index)
 {
     role->index = index;
-    if (is_within(t->activity_us, ALL_CLIENTS_US))
+    if (is_within(t->activity_us, ALL_CLIENTS_US) && t->activity_index < index)
         role->all_clients_until_us = clock_mono_us() + ALL_CLIENTS_US;
 }
 

@@ -88,7 +88,8 @@ uint32_t databases_limit(const struct resp_front *f)
 
     if (!cluster_has_slots(f))
         return databases_configured(f);
-    return MAX_OF(sharded, sharded < KV_DATABASES_BASE ? databases_with_settings(f) : databases_configured(f));
+    return MAX_OF(sharded,
+                  sharded < KV_DATABASES_BASE ? databases_with_settings(f) : databases_configured(f));
 }
 
 uint32_t databases_count(const struct resp_front *f)

@@ -10,13 +10,13 @@
 
 /* A client, as the node that accepted its connection sees it. */
 struct conn_origin {
-    uint32_t node_id;      /* that node */
-    uint8_t ip[16];        /* conn_peer_ip */
-    bool is_local, is_tls; /* conn_peer_is_loopback, conn_is_tls */
-    char peer[128];        /* conn_peer_text */
-    char local[128];       /* conn_local_text */
-    char certificate[256]; /* conn_peer_certificate_name; "" if there is none */
-    bool has_session;      /* that node has served it so far, and sends the session's state first */
+    uint32_t node_id;              /* that node */
+    uint8_t ip[16];                /* conn_peer_ip */
+    bool is_local, is_tls;         /* conn_peer_is_loopback, conn_is_tls */
+    char peer[128];                /* conn_peer_text */
+    char local[128];               /* conn_local_text */
+    char certificate[256];         /* conn_peer_certificate_name; "" if there is none */
+    bool has_session;              /* that node has served it so far, and sends the session's state first */
     struct listener_policy policy; /* with a session: of the listener that accepted it */
 };
 

@@ -83,7 +83,8 @@ bool kv_ctx_ready(struct kv_ctx *c)
 
 bool kv_counts_uses(const struct kv *kv, uint32_t db)
 {
-    return db < KV_DATABASES && (__atomic_load_n(&kv->counting_dbs.words[db / 64], __ATOMIC_RELAXED) >> db % 64 & 1);
+    return db < KV_DATABASES &&
+           (__atomic_load_n(&kv->counting_dbs.words[db / 64], __ATOMIC_RELAXED) >> db % 64 & 1);
 }
 
 /* Looks up a key without counting an access. */
@@ -228,8 +229,7 @@ uint32_t kv_evict_sample(struct kv_ctx *c, const struct kv_eviction *how, uint64
     struct sample s = {.c = c, .policy = how->policy, .max = max, .ret = ret};
     uint32_t db = c->db;
 
-    for (uint32_t tries = 8 * max; tries > 0 && s.seen < max && visit_some(c, how, sample_score, &s);
-         tries--)
+    for (uint32_t tries = 8 * max; tries > 0 && s.seen < max && visit_some(c, how, sample_score, &s); tries--)
         ;
     c->db = db;
     return (uint32_t)MIN_OF(s.seen, (uint64_t)max);
@@ -334,7 +334,8 @@ static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
     return freed;
 }
 
-uint64_t kv_evict(struct kv_ctx *c, const struct kv_eviction *how, uint64_t bar, uint32_t looks, uint64_t bytes)
+uint64_t kv_evict(struct kv_ctx *c, const struct kv_eviction *how, uint64_t bar, uint32_t looks,
+                  uint64_t bytes)
 {
     struct find f;
     uint32_t db = c->db;

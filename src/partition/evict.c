@@ -284,8 +284,7 @@ static uint64_t evict_everywhere(struct partitions *ps, const struct eviction *e
 
         if (here == 0)
             continue;
-        bytes =
-            evict_partition(p, e, bar, (uint64_t)((double)owed * (double)here / (double)all) + 1, waits);
+        bytes = evict_partition(p, e, bar, (uint64_t)((double)owed * (double)here / (double)all) + 1, waits);
         count_freed(e, bytes);
         freed += bytes;
     }

@@ -38,14 +38,16 @@ struct kv_db_usage partition_database_usage(const struct partition *p, uint32_t 
 {
     const struct partition_memory *m = &p->memory;
     /* Read first: a total that includes another database is published after others_end. */
-    struct kv_db_usage all = {ALOAD(&m->now.keys), ALOADX(&p->keys), ALOADX(&p->expires), ALOADX(&p->evicted_total)};
+    struct kv_db_usage all = {ALOAD(&m->now.keys), ALOADX(&p->keys), ALOADX(&p->expires),
+                              ALOADX(&p->evicted_total)};
     uint32_t end = ALOAD(&m->others_end);
     const struct kv_db_usage *u;
 
     if (db >= end)
         return db == 0 ? all : (struct kv_db_usage){0};
     u = db == 0 ? &m->first.now : &m->others[db].now;
-    return (struct kv_db_usage){ALOADX(&u->bytes), ALOADX(&u->keys), ALOADX(&u->expires), ALOADX(&u->evicted)};
+    return (struct kv_db_usage){ALOADX(&u->bytes), ALOADX(&u->keys), ALOADX(&u->expires),
+                                ALOADX(&u->evicted)};
 }
 
 static void publish_databases(struct partition *p)
@@ -69,7 +71,8 @@ static void publish_databases(struct partition *p)
     ASTORE(&m->others_end, end);
 }
 
-void partitions_database_usage(const struct partitions *ps, bool replicas, struct kv_db_usage ret[KV_DATABASES])
+void partitions_database_usage(const struct partitions *ps, bool replicas,
+                               struct kv_db_usage ret[KV_DATABASES])
 {
     memset(ret, 0, KV_DATABASES * sizeof(ret[0]));
     for (const struct partition *p = ps->all; p < ps->all + ps->count; p++) {

@@ -26,7 +26,8 @@ struct partitions_memory {
 void partitions_measure_memory(struct partitions *ps, struct partitions_memory *ret);
 /* Each database's keys in the partitions that this node leads, and with `replicas` in all; its evictions in all.
  * Takes no lock. */
-void partitions_database_usage(const struct partitions *ps, bool replicas, struct kv_db_usage ret[KV_DATABASES]);
+void partitions_database_usage(const struct partitions *ps, bool replicas,
+                               struct kv_db_usage ret[KV_DATABASES]);
 
 /* The next three: several times a second, from one thread at a time.
  * A change removes the limits, so that no key is evicted under a mixture of old and new options. */

@@ -35,7 +35,12 @@
 #define KV_ACK "kv.ack"
 #define KV_ACK_MIGRATED "migrated.kv.ack" /* set once the stored kv.ack is not a former default */
 
-enum { NAME_SIZE = 64, VALUE_MAX = CONFIG_DATABASES_TEXT_MAX + 1, NODE_OPTION_MAX = 128, INIT_RETRY_US = 5000000 };
+enum {
+    NAME_SIZE = 64,
+    VALUE_MAX = CONFIG_DATABASES_TEXT_MAX + 1,
+    NODE_OPTION_MAX = 128,
+    INIT_RETRY_US = 5000000
+};
 
 /* Formats the cluster-wide value; false if it is unset. Two options have dedicated topology fields. */
 static bool cluster_value(const struct topology *v, const char *name, char text[VALUE_MAX])

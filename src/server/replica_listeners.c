@@ -100,7 +100,8 @@ static void check(struct worker *w, struct io_timer *t)
     replica_address_enable(s->resp, rl->is_open ? offset : 0);
     if (!server_has_majority(s))
         return;
-    node_setting_publish(&rl->setting, s->topology, replica_offset_setting(topology_node_id(s->topology), name), value);
+    node_setting_publish(&rl->setting, s->topology,
+                         replica_offset_setting(topology_node_id(s->topology), name), value);
     database_ports_publish(s, &rl->database_ports);
 }
 

@@ -34,7 +34,7 @@ static inline struct slice acl_principal(const struct session *s)
 bool acl_login_scoped(struct session *s, struct slice principal); /* see login_as_scoped */
 /* Continues the login of a session from another node (login_resume). False: it is not valid here. */
 bool acl_resume(struct session *s, struct reader *r);
-void acl_end(struct session *s);                                  /* frees the session's own rules */
+void acl_end(struct session *s); /* frees the session's own rules */
 /* Whether the session may change the login requirement of all protocols, as with GOMSG config set. */
 bool acl_administers(const struct session *s);
 /* Whether CONFIG SET may change this option of the server. */

@@ -181,7 +181,9 @@ static const char *set_query_limit(struct exec *x, struct slice value, bool appl
 static void get_appendfsync(struct exec *x, char *text, size_t size)
 {
     const struct config *cfg = config_of(x);
-    int64_t level = cfg == NULL ? CONFIG_ACK_LEADER : x->s == NULL ? CONFIG_GET(cfg, kv_ack) : config_ack_of(cfg, session_database(x->s));
+    int64_t level = cfg == NULL    ? CONFIG_ACK_LEADER
+                    : x->s == NULL ? CONFIG_GET(cfg, kv_ack)
+                                   : config_ack_of(cfg, session_database(x->s));
     int64_t fsync = cfg == NULL ? CONFIG_FSYNC_INTERVAL : CONFIG_GET(cfg, log_fsync);
     const char *word = "everysec";
 
@@ -565,7 +567,8 @@ static const char *set_maxmemory(struct exec *x, struct slice value, bool apply)
 
 static void get_policy(struct exec *x, char *text, size_t size)
 {
-    snprintf(text, size, "%s", database_policy_name(selected_memory_settings(x->w->front->o.config, x->s).policy));
+    snprintf(text, size, "%s",
+             database_policy_name(selected_memory_settings(x->w->front->o.config, x->s).policy));
 }
 
 static const char *set_policy(struct exec *x, struct slice value, bool apply)
@@ -574,7 +577,9 @@ static const char *set_policy(struct exec *x, struct slice value, bool apply)
                                         "allkeys-lru",  "allkeys-lfu",  "allkeys-random",  "noeviction"};
 
     if (!apply && session_has_own_settings(x->s))
-        return slice_ieq(value, database_policy_name(selected_memory_settings(config_of(x), x->s).policy)) ? NULL : AFFECTS_OTHERS;
+        return slice_ieq(value, database_policy_name(selected_memory_settings(config_of(x), x->s).policy))
+                   ? NULL
+                   : AFFECTS_OTHERS;
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (slice_ieq(value, words[i]))
             return apply ? NULL : set_option(x, "kv.maxmemory_policy", words[i]);

@@ -80,12 +80,14 @@ static uint64_t led_part(uint64_t limit, const struct partitions_memory *m, uint
 static struct maxmemory_usage usage_of(struct resp_front *f, const struct partitions_memory *m)
 {
     struct maxmemory_usage u = {.dataset = m->led_bytes, .replicas = m->replica_bytes};
-    uint64_t shared = m->pool_led_bytes[MEMORY_POOL_SHARED] + (shows_replicas(f) ? m->shared_replica_bytes : 0);
+    uint64_t shared =
+        m->pool_led_bytes[MEMORY_POOL_SHARED] + (shows_replicas(f) ? m->shared_replica_bytes : 0);
     uint64_t keys = u.dataset + (shows_replicas(f) ? u.replicas : 0);
 
     u.used = overhead(f) + keys;
     u.own_pools = keys - shared;
-    u.not_counted = u.own_pools + MIN_OF(failover_allowance(f, m), minus(u.used - u.own_pools, OPTION_OF(f, kv_maxmemory)));
+    u.not_counted = u.own_pools +
+                    MIN_OF(failover_allowance(f, m), minus(u.used - u.own_pools, OPTION_OF(f, kv_maxmemory)));
     u.peak = MAX_OF(LOAD(f->memory_peak), u.used);
     STORE(f->memory_peak, u.peak);
     return u;
@@ -106,13 +108,15 @@ static uint64_t led_limit(struct resp_front *f, const struct partitions_memory *
 
     if (max == 0)
         return UINT64_MAX;
-    return counts_replicas(f) ? led_part(for_keys, m, m->shared_replica_bytes) : for_keys + failover_allowance(f, m);
+    return counts_replicas(f) ? led_part(for_keys, m, m->shared_replica_bytes)
+                              : for_keys + failover_allowance(f, m);
 }
 
 /* The part of the eviction target available to led keys. */
 static uint64_t led_target(uint64_t target, const struct partitions_memory *m)
 {
-    uint64_t part = led_part(target, m, m->replica_bytes), all = m->led_bytes + m->replica_bytes, memory = budget_data_limit();
+    uint64_t part = led_part(target, m, m->replica_bytes), all = m->led_bytes + m->replica_bytes,
+             memory = budget_data_limit();
 
     /* Writes are refused until pages become free, and led keys are all that this node can evict. */
     if (budget_is_short() && all > target)
@@ -173,7 +177,8 @@ static uint64_t room_for_evicting_pools(struct resp_front *f, const struct limit
 }
 
 /* Returns whether the pool is evicting. */
-static bool apply_limit(struct resp_front *f, const struct limits *l, uint32_t pool, uint64_t limit, bool evicts, bool full)
+static bool apply_limit(struct resp_front *f, const struct limits *l, uint32_t pool, uint64_t limit,
+                        bool evicts, bool full)
 {
     bool evicting;
 
@@ -189,7 +194,8 @@ static void limit_shared_pool(struct resp_front *f, const struct limits *l)
     uint64_t max = OPTION_OF(f, kv_maxmemory), bytes = l->memory.pool_led_bytes[MEMORY_POOL_SHARED];
     uint64_t limit = led_limit(f, &l->memory);
     /* As in Redis, a policy without a configured limit evicts nothing. */
-    bool evicts = l->policies.of[MEMORY_POOL_SHARED] != KV_NOEVICTION && (max != 0 || OPTION_OF(f, kv_memory_budget) != 0);
+    bool evicts = l->policies.of[MEMORY_POOL_SHARED] != KV_NOEVICTION &&
+                  (max != 0 || OPTION_OF(f, kv_memory_budget) != 0);
     bool full = bytes > limit || (max != 0 && overhead(f) > max);
 
     if (evicts && l->room != UINT64_MAX) {
@@ -209,14 +215,16 @@ static uint64_t scaled(uint64_t bytes, double factor)
 static bool limit_own_pool(struct resp_front *f, const struct limits *l, uint32_t db)
 {
     uint64_t max = l->maxmemory[db], bytes = l->memory.pool_led_bytes[db];
-    uint64_t limit = max == 0 ? UINT64_MAX : scaled(max, (double)MAX_OF(l->memory.led, 1u) / partitions_with_keys(f));
+    uint64_t limit =
+        max == 0 ? UINT64_MAX : scaled(max, (double)MAX_OF(l->memory.led, 1u) / partitions_with_keys(f));
     uint64_t wanted = clock_mono_us() < LOAD(f->room_wanted_until_us) ? LOAD(f->room_wanted) : 0;
     bool evicts = l->policies.of[db] != KV_NOEVICTION;
 
     if (evicts && l->room != UINT64_MAX)
         limit = MIN_OF(limit, scaled(minus(l->room, l->memory.pool_led_bytes[MEMORY_POOL_SHARED] + wanted),
                                      (double)max / l->cache_maxmemory));
-    return apply_limit(f, l, db, limit, evicts, bytes > limit || (evicts && limit == 0 && l->memory.led != 0));
+    return apply_limit(f, l, db, limit, evicts,
+                       bytes > limit || (evicts && limit == 0 && l->memory.led != 0));
 }
 
 static void apply_limits(void *front)
@@ -268,7 +276,8 @@ bool maxmemory_make_room(struct resp_front *f, uint32_t db, uint64_t bytes)
         cached += other != db && LOAD(f->pools[other].evicts) ? m.pool_led_bytes[other] : 0;
     if (cached == 0 || bytes > budget_data_limit()) /* it would empty them in vain */
         return false;
-    STORE(f->room_wanted, now_us < LOAD(f->room_wanted_until_us) ? MAX_OF(bytes, LOAD(f->room_wanted)) : bytes);
+    STORE(f->room_wanted,
+          now_us < LOAD(f->room_wanted_until_us) ? MAX_OF(bytes, LOAD(f->room_wanted)) : bytes);
     STORE(f->room_wanted_until_us, now_us + ROOM_WANTED_US);
     return true;
 }
@@ -280,7 +289,8 @@ bool resp_evicts_any_key(const struct resp_front *f)
     for (uint32_t i = 0; all != NULL && i < all->count; i++)
         if (all->of[i].policy != KV_NOEVICTION && !kv_policy_spares((enum kv_policy)all->of[i].policy))
             return true;
-    return LOAD(f->pools[MEMORY_POOL_SHARED].evicts) && !kv_policy_spares((enum kv_policy)OPTION_OF(f, kv_maxmemory_policy));
+    return LOAD(f->pools[MEMORY_POOL_SHARED].evicts) &&
+           !kv_policy_spares((enum kv_policy)OPTION_OF(f, kv_maxmemory_policy));
 }
 
 bool resp_is_out_of_memory(const struct resp_front *f, uint32_t db)
@@ -293,7 +303,8 @@ bool resp_is_out_of_memory(const struct resp_front *f, uint32_t db)
 }
 
 void maxmemory_report_databases(const struct resp_front *f, bool only_led,
-                                void (*fn)(uint32_t index, const struct database_report *r, void *arg), void *arg)
+                                void (*fn)(uint32_t index, const struct database_report *r, void *arg),
+                                void *arg)
 {
     const struct database_settings *all = config_databases(f->o.config);
     struct kv_db_usage usage[KV_DATABASES];
@@ -309,8 +320,10 @@ void maxmemory_report_databases(const struct resp_front *f, bool only_led,
             .expires = u->expires,
             .evicted = u->evicted,
             .maxmemory = own == NULL ? 0 : own->maxmemory,
-            .policy = database_policy_name(own == NULL ? (unsigned)OPTION_OF(f, kv_maxmemory_policy) : own->policy),
-            .is_full = own != NULL && resp_is_out_of_memory(f, db) && partitions_exceed_memory(f->o.partitions, db),
+            .policy =
+                database_policy_name(own == NULL ? (unsigned)OPTION_OF(f, kv_maxmemory_policy) : own->policy),
+            .is_full =
+                own != NULL && resp_is_out_of_memory(f, db) && partitions_exceed_memory(f->o.partitions, db),
         };
 
         if (u->keys != 0 || u->evicted != 0 || own != NULL)
@@ -355,7 +368,8 @@ static bool awaits_cache(const struct resp_front *f, uint32_t db)
 {
     uint32_t pool = partitions_pool_of(f->o.partitions, db);
 
-    return LOAD(f->cache_is_shrinking) && resp_is_out_of_memory(f, db) && !partitions_exceed_memory(f->o.partitions, pool);
+    return LOAD(f->cache_is_shrinking) && resp_is_out_of_memory(f, db) &&
+           !partitions_exceed_memory(f->o.partitions, pool);
 }
 
 bool resp_await_memory(struct exec *x, uint32_t db)

@@ -15,11 +15,12 @@ struct maxmemory_context {
 };
 
 struct maxmemory_usage {
-    uint64_t used;        /* INFO's used_memory */
-    uint64_t dataset;     /* the part of it that is keys and values of led partitions */
-    uint64_t replicas;    /* keys of the partitions that the node follows */
-    uint64_t own_pools;   /* the part of `used` that is in databases with their own limit */
-    uint64_t not_counted; /* exempt from kv.maxmemory: databases with their own limit, and the allowance for extra partitions */
+    uint64_t used;      /* INFO's used_memory */
+    uint64_t dataset;   /* the part of it that is keys and values of led partitions */
+    uint64_t replicas;  /* keys of the partitions that the node follows */
+    uint64_t own_pools; /* the part of `used` that is in databases with their own limit */
+    uint64_t
+        not_counted; /* exempt from kv.maxmemory: databases with their own limit, and the allowance for extra partitions */
     uint64_t peak;
 };
 
@@ -40,7 +41,8 @@ struct database_report {
 /* Calls fn for each database that has keys, evictions or its own limit. Counts the keys of led
  * partitions, or else those that INFO's used_memory counts. */
 void maxmemory_report_databases(const struct resp_front *f, bool only_led,
-                                void (*fn)(uint32_t index, const struct database_report *r, void *arg), void *arg);
+                                void (*fn)(uint32_t index, const struct database_report *r, void *arg),
+                                void *arg);
 void maxmemory_set_context(struct resp_front *f, const struct maxmemory_context *c);
 struct maxmemory_usage maxmemory_usage(struct resp_front *f);
 /* Applies the limits, several times a second. */

@@ -10,8 +10,8 @@ struct resp_front;
 
 /* Commands that add data to this database get -OOM. MEMORY_POOL_SHARED: to those without their own limit. */
 bool resp_is_out_of_memory(const struct resp_front *f, uint32_t db);
-bool resp_evicts_any_key(const struct resp_front *f);   /* some allkeys policy has a limit */
-bool resp_is_paused(const struct resp_front *f);        /* by CLIENT PAUSE */
+bool resp_evicts_any_key(const struct resp_front *f); /* some allkeys policy has a limit */
+bool resp_is_paused(const struct resp_front *f);      /* by CLIENT PAUSE */
 
 /* Whether deleted values are still being freed in the background. */
 bool resp_is_freeing(const struct resp_front *f);

@@ -32,7 +32,7 @@ bool forward_intercept(struct exec *x);
 /* For a session that was handed over: true after answering a command that is meant for the client's node. */
 bool forward_refuse_node_command(struct exec *x);
 bool forward_has_accepted(const struct session *s); /* it came through a forwarding listener or a tunnel */
-void forward_cancel_handover(struct session *s); /* it closes */
-void forward_note_primary(struct resp_front *f); /* call several times a second */
+void forward_cancel_handover(struct session *s);    /* it closes */
+void forward_note_primary(struct resp_front *f);    /* call several times a second */
 
 #endif

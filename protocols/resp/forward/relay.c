@@ -34,10 +34,10 @@ static const char cluster_mode_error[] =
     "-ERR This port forwards to the primary, but resp.mode is cluster. Connect to resp.listen.\r\n";
 
 struct relay {
-    struct list node;             /* in w->waiting, w->established or w->finishing */
-    struct forward_worker *w;     /* borrowed */
-    struct conn *client;          /* borrowed */
-    struct session *session;      /* borrowed: the client's, until it is handed over; else NULL */
+    struct list node;         /* in w->waiting, w->established or w->finishing */
+    struct forward_worker *w; /* borrowed */
+    struct conn *client;      /* borrowed */
+    struct session *session;  /* borrowed: the client's, until it is handed over; else NULL */
     bool has_handed_over;
     struct conn *tunnel;          /* borrowed; NULL until established */
     struct bus_tunnel_dial *dial; /* owned; NULL unless dialing */
@@ -163,7 +163,8 @@ static void client_hangup(struct conn *c)
 /* No input is kept. input_max bytes are discarded on close, so that a client that is sending can read an error. */
 #define CLIENT_OPS                                                                                           \
     .protocol = CONN_RESP, .name = "resp", .input = side_input, .hangup = client_hangup,                     \
-    .writable = side_writable, .closed = side_closed, .input_max = REQUEST_BULK_MAX, .output_soft_max = BUFFER_MAX
+    .writable = side_writable, .closed = side_closed, .input_max = REQUEST_BULK_MAX,                         \
+    .output_soft_max = BUFFER_MAX
 
 /* ---- dialing ---- */
 
@@ -405,7 +406,8 @@ static struct relay *relay_new(struct forward *fw, struct conn *c)
 {
     struct relay *r = mem_alloc(sizeof(*r));
 
-    *r = (struct relay){.w = &fw->workers[worker_index(c->worker)], .client = c, .since_us = worker_now_us(c->worker)};
+    *r = (struct relay){
+        .w = &fw->workers[worker_index(c->worker)], .client = c, .since_us = worker_now_us(c->worker)};
     conn_pause_input(c);
     list_push_back(&r->w->waiting, &r->node);
     return r;

@@ -132,7 +132,8 @@ bool forward_intercept(struct exec *x)
     if (fw == NULL || !is_plain_client(s) || !s->authenticated || !primary_is_follower(x->w->front))
         return false;
     moves = needs_primary(x);
-    if (s->handover_failed_at == s->c->bytes_in || (!moves && (!reads_keys(x) || fw->relayed_replies <= fw->confirmed_replies)))
+    if (s->handover_failed_at == s->c->bytes_in ||
+        (!moves && (!reads_keys(x) || fw->relayed_replies <= fw->confirmed_replies)))
         return false;
     if (x->joined || conn_input_paused(s->c)) { /* it is checked again when nothing else holds it */
         x->outcome = EXEC_PARKED;

@@ -135,7 +135,8 @@ static void reply_readonly(struct exec *x)
 bool primary_reject_write(struct exec *x)
 {
     /* As in Redis Cluster, a script that may write is redirected before it runs. */
-    if (x->s->is_cluster_client && (x->cmd->flags & (CMD_MAY_REPLICATE | CMD_ENTERS)) == (CMD_MAY_REPLICATE | CMD_ENTERS) &&
+    if (x->s->is_cluster_client &&
+        (x->cmd->flags & (CMD_MAY_REPLICATE | CMD_ENTERS)) == (CMD_MAY_REPLICATE | CMD_ENTERS) &&
         reply_moved(x))
         return true;
     if (!must_reconnect(x) && (!primary_command_writes(x) || !primary_is_follower(x->w->front)))

@@ -31,7 +31,8 @@ struct role_followers role_followers(struct session *s)
     const struct topology *v;
     uint32_t n = 0;
 
-    if (!cluster_on(f) || at_replica_address(s) || s->is_handed_over || __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE) == NULL)
+    if (!cluster_on(f) || at_replica_address(s) || s->is_handed_over ||
+        __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE) == NULL)
         return all;
     v = topology_view(f->o.topology);
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
@@ -100,7 +101,8 @@ static struct upstream upstream_of(struct session *s)
 
     if (node == NULL || !cluster_node_address(s, node, up.host, sizeof(up.host), &up.port))
         return (struct upstream){.host = "?"};
-    up.is_up = at_replica_address(s) || s->is_handed_over ? partitions_lease_ok(f->o.partitions) : primary_link_is_up(f);
+    up.is_up = at_replica_address(s) || s->is_handed_over ? partitions_lease_ok(f->o.partitions)
+                                                          : primary_link_is_up(f);
     return up;
 }
 

@@ -155,7 +155,8 @@ static const char *refuse_growth(struct lua_vm *h)
 
     if (__atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) == LUA_WROTE)
         return NULL;
-    if (GM_UNLIKELY(db == h->first_db ? h->over_memory : !h->allows_oom && resp_is_out_of_memory(h->w->front, db)))
+    if (GM_UNLIKELY(db == h->first_db ? h->over_memory
+                                      : !h->allows_oom && resp_is_out_of_memory(h->w->front, db)))
         return "-OOM command not allowed when used memory > 'maxmemory'.";
     if (GM_LIKELY(store == NULL || log_store_engine_may_grow(store, ENGINE_KEYS)))
         return NULL;

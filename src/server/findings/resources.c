@@ -106,11 +106,12 @@ static void diagnose_databases(struct diagnosis *q, json_t *node)
 
     json_array_foreach (json_object_get(node, "databases"), i, db)
         if (node_stats_flag(db, "full"))
-            finding_add_node(q, node, FINDING_MAXMEMORY, LEVEL_BAD,
-                             "delete keys, or raise its maxmemory or set its maxmemory_policy in kv.databases",
-                             "Redis writes to database %lld get OOM: on {nodes} it is above its maxmemory (%lld MiB) and "
-                             "cannot evict keys",
-                             (long long)node_stats_number(db, "database"), mib(db, "maxmemory_bytes"));
+            finding_add_node(
+                q, node, FINDING_MAXMEMORY, LEVEL_BAD,
+                "delete keys, or raise its maxmemory or set its maxmemory_policy in kv.databases",
+                "Redis writes to database %lld get OOM: on {nodes} it is above its maxmemory (%lld MiB) and "
+                "cannot evict keys",
+                (long long)node_stats_number(db, "database"), mib(db, "maxmemory_bytes"));
 }
 
 void diagnose_memory(struct diagnosis *q)

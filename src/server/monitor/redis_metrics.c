@@ -83,7 +83,8 @@ static void add_database(uint32_t index, const struct database_report *r, void *
     struct metrics_table *table = arg;
 
     buf_printf(&table->labels, "db=\"db%u\"", index);
-    metrics_table_add(table, (const int64_t[]){(int64_t)r->bytes, (int64_t)r->maxmemory, (int64_t)r->evicted});
+    metrics_table_add(table,
+                      (const int64_t[]){(int64_t)r->bytes, (int64_t)r->maxmemory, (int64_t)r->evicted});
 }
 
 static void put_databases(struct server *s, struct buf *out)

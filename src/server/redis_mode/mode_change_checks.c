@@ -24,7 +24,8 @@ static bool outbox_is_behind(struct server *s, const struct partition_guard *g, 
 static bool would_hide_database(struct server *s, const struct partition_guard *g, bool to_primary,
                                 struct buf *why)
 {
-    uint32_t sharded = MAX_OF((uint32_t)CONFIG_GET(s->config, resp_cluster_databases), databases_with_settings(s->resp));
+    uint32_t sharded =
+        MAX_OF((uint32_t)CONFIG_GET(s->config, resp_cluster_databases), databases_with_settings(s->resp));
     uint32_t end = to_primary ? sharded : KV_DATABASES;
 
     for (uint32_t i = to_primary ? databases_configured(s->resp) : sharded; i < end; i++) {

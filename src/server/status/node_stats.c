@@ -113,10 +113,11 @@ json_t *server_unreached(struct server *s)
 
 static void add_database(uint32_t index, const struct database_report *r, void *databases)
 {
-    json_array_append_new(databases, json_pack("{s:i, s:I, s:I, s:I, s:s, s:I, s:b}", "database", (int)index, "keys",
-                                               (json_int_t)r->keys, "used_bytes", (json_int_t)r->bytes, "maxmemory_bytes",
-                                               (json_int_t)r->maxmemory, "maxmemory_policy", r->policy, "evicted_keys",
-                                               (json_int_t)r->evicted, "full", r->is_full));
+    json_array_append_new(databases,
+                          json_pack("{s:i, s:I, s:I, s:I, s:s, s:I, s:b}", "database", (int)index, "keys",
+                                    (json_int_t)r->keys, "used_bytes", (json_int_t)r->bytes,
+                                    "maxmemory_bytes", (json_int_t)r->maxmemory, "maxmemory_policy",
+                                    r->policy, "evicted_keys", (json_int_t)r->evicted, "full", r->is_full));
 }
 
 /* Each key counts on its leader, so the rows of all nodes add up. */
@@ -131,9 +132,8 @@ static json_t *databases_json(struct server *s)
 json_t *server_own_node_stats(struct server *s)
 {
     json_t *row = json_pack("{s:b, s:b, s:b, s:b, s:b, s:{s:o, s:o, s:o}}", "memory_short", budget_is_short(),
-                            "keys_refused", resp_is_out_of_memory(s->resp, MEMORY_POOL_SHARED),
-                            "paused", resp_is_paused(s->resp),
-                            "disk_full", !log_store_may_grow(s->logs), "disk_failed",
+                            "keys_refused", resp_is_out_of_memory(s->resp, MEMORY_POOL_SHARED), "paused",
+                            resp_is_paused(s->resp), "disk_full", !log_store_may_grow(s->logs), "disk_failed",
                             log_store_health(s->logs) != 0, "protocols", "resp", protocol_json(s, "resp"),
                             "kafka", protocol_json(s, "kafka"), "amqp", protocol_json(s, "amqp"));
     struct log_store_stats logs;

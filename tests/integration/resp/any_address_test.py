@@ -33,8 +33,8 @@ def started(*args):
         healthy(cluster)
         nodes = roles(cluster.members)
         for node in nodes:
-            eventually(lambda node=node: len(connect(node).call("CLUSTER", "SLOTS")[0]) == 5)
-            eventually(lambda node=node: connect(node).call("DBSIZE") == 0, retry="LOADING")
+            eventually(lambda n=node: sum(map(len, connect(n).call("CLUSTER", "SLOTS"))) == 5, retry=RespError)
+            eventually(lambda n=node: connect(n).call("DBSIZE") == 0, retry=("LOADING", "MASTERDOWN"))
         yield nodes
 
 
@@ -95,7 +95,8 @@ def check_session_moves(primary, replica):
     greeting = ("HELLO", 3, "AUTH", "ada", "secret", "SETNAME", "shop")
     client = connect(replica, greeting, ("SELECT", 3), ("CLIENT", "TRACKING", "ON"), ("MULTI",), ("GET", "ada:n"))
     client.send(client.encode("INCR", "ada:n") + client.encode("EXEC"))
-    assert [client.reply() for _ in range(4)] == [[b"invalidate", None], b"QUEUED", [None, 1], [b"invalidate", [b"ada:n"]]]
+    assert [client.reply() for _ in range(3)] == [[b"invalidate", None], b"QUEUED", [None, 1]]
+    assert client.reply() == [b"invalidate", [b"ada:n"]]
     assert client.pipeline([("ACL", "WHOAMI"), ("CLIENT", "GETNAME"), ("GET", "ada:n")]) == [b"ada", b"shop", b"1"]
     assert code(client, "SET", "other", 1) == "NOPERM"
     assert connect(primary, ("SELECT", 3)).call("DEL", "ada:n") == 1
@@ -126,7 +127,8 @@ def check_session_moves(primary, replica):
 
 def check_cursors(primary, replica):
     keys = {b"page:%d" % i for i in range(200)}
-    connect(primary).pipeline([*(("SET", key, 1) for key in keys), ("WAIT", 2, 0)])
+    connect(primary).pipeline([("SET", key, 1) for key in keys])
+    eventually(lambda: connect(replica, ("READONLY",)).call("DBSIZE") >= len(keys))
     cursor, _ = connect(replica, ("READONLY",)).call("SCAN", 0)
     assert "another node" in str(connect(primary).pipeline([("SCAN", cursor)])[0])
     client, cursor = connect(replica), 0
@@ -153,7 +155,12 @@ def check_reads_see_relayed_writes(replica):
         reader.pipeline([("MULTI",), ("GET", "version")])
         writer.call("INCR", "version")
         assert reader.call("EXEC") == [b"%d" % (i + 1)]
-    assert not is_relayed(reader)
+
+    def is_read_on_the_replica():  # one that lags for a second relays the reader instead
+        writer.call("INCR", "version")
+        return not is_relayed(connect(replica, ("GET", "version")))
+
+    eventually(is_read_on_the_replica)
 
 
 @test("default-acks")
@@ -199,7 +206,7 @@ def a_plain_client_keeps_its_address_through_a_failover():
         primary.kill()
         for node, before in list(acknowledged.items()):
             assert eventually(lambda node=node: count(node), retry=(UNREACHABLE, RespError)) > before
-        assert sorted(connect(node).call("ROLE")[0] for node in survivors) == [b"master", b"slave"]
+        eventually(lambda: sorted(connect(node).call("ROLE")[0] for node in survivors) == [b"master", b"slave"])
 
 
 if __name__ == "__main__":

@@ -12,14 +12,13 @@ from runner import run_tests, test
 from wire import Resp
 
 KEYS = {b"key:%d" % i for i in range(2000)}
+TRANSIENT = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")
 
 
 def pages(node, *options, count=100):
     client, cursor = Resp(node.ports["resp"]), 0
     while cursor != b"0":
-        cursor, page = eventually(
-            lambda at=cursor: client.call("SCAN", at, "COUNT", count, *options), retry=("TRYAGAIN", "CLUSTERDOWN")
-        )
+        cursor, page = eventually(lambda at=cursor: client.call("SCAN", at, "COUNT", count, *options), retry=TRANSIENT)
         assert int(cursor) < 1 << 53
         yield page
 
@@ -29,7 +28,7 @@ def scan(*nodes, options=()):
 
 
 def led_by(node):
-    return [p["partition"] for p in partitions(node) if p["leader"] == node_id(node)]
+    return [p["partition"] for p in partitions(node) if p["role"] == "leader"]
 
 
 def move(indexes, source, target):
@@ -38,13 +37,18 @@ def move(indexes, source, target):
         eventually(lambda index=index: index in led_by(target) and index not in led_by(source))
 
 
+def fill(nodes):
+    for node in nodes:
+        Resp(node.ports["resp"]).pipeline([("SET", key, 1) for key in KEYS])
+    return sum(Resp(node.ports["resp"]).call("DBSIZE") for node in nodes) == len(KEYS)
+
+
 @contextlib.contextmanager
 def filled():
     with Cluster(3) as cluster:
         healthy(cluster)
-        for node in cluster.members:
-            Resp(node.ports["resp"]).pipeline([("SET", key, 1) for key in KEYS])
-        assert sum(Resp(node.ports["resp"]).call("DBSIZE") for node in cluster.members) == len(KEYS)
+        eventually(lambda: all(map(led_by, cluster.members)))
+        eventually(lambda: fill(cluster.members), retry=TRANSIENT)
         yield cluster.members
 
 
