@@ -87,7 +87,7 @@ resp:
   # How a cluster serves Redis keys: cluster (sharded, as Redis Cluster), primary (one node leads
   # all keys, as Redis with Sentinel) or auto (the mode of the existing data; cluster for new data).
   # Reloadable, the same on all nodes
-  mode: auto
+  # mode: auto
   # Adapt CLUSTER NODES for Redisson, so that it keeps its sharded subscriptions when leaders
   # change; auto: yes
   redisson_workarounds: auto
@@ -369,7 +369,7 @@ log:
   cleaner_memory: 64MiB
   # Interval at which files are rewritten to remove deleted keys, deleted records and acknowledged
   # messages; 0: only to free disk space. Reloadable
-  erase_interval: 1h
+  # erase_interval: 1h
   # Maximum number of logs kept memory-mapped for fast small appends
   hot_max: 256
 
