@@ -242,8 +242,6 @@ static bool replays_verbatim(const struct exec *x)
     case COMMAND_SET: /* with a time in the past, the key expires after the command */
         return x->argc == 3 || (x->argc == 4 && exec_arg_is(x, 3, "keepttl")) ||
                (x->argc == 5 && exec_arg_is(x, 3, "pxat") && !has_effect(x, EFFECT_KV_DEL_MANY));
-    case COMMAND_COPY: /* a bound session has another index for its database */
-        return x->s->binding == 0;
     case COMMAND_MOVE:
     case COMMAND_RENAME:
     case COMMAND_RENAMENX:
@@ -312,9 +310,25 @@ static void emit_restored(struct exec *x)
     buf_fini(&payload);
 }
 
+/* A bound session has another index for its database, and cannot name any other. A COPY that changed
+ * something may have replaced its target. */
+static void emit_copy(struct exec *x)
+{
+    struct slice within[] = {x->argv[0], x->argv[1], x->argv[2], SLICE_LIT("REPLACE")};
+
+    if (x->s->binding == 0)
+        emit_argv(x->s->db, x->argv, x->argc);
+    else
+        emit_argv(x->s->db, within, ARRAY_LEN(within));
+}
+
 static void emit_command(struct exec *x)
 {
     switch (x->cmd->id) {
+    case COMMAND_COPY:
+        if (emit_command_effects(x, ONLY_EXPIRY))
+            emit_copy(x);
+        break;
     case COMMAND_INCRBYFLOAT:
         if (emit_command_effects(x, ONLY_EXPIRY))
             emit_sum(x);
