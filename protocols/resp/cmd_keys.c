@@ -647,7 +647,10 @@ void cmd_scan(struct exec *x)
     }
     decode_cursor(&walk, formed, cursor);
     walk.limit = walk.partitions;
+    if (is_master)
+        scan_tracker_note_page(x->s, is_first);
     is_done = is_master ? scan_master(x, &walk) : exec_each_partition(x, walk.index, scan_partition, &walk);
+    x->s->repeats_scan = x->outcome == EXEC_PARKED;
     if (x->outcome != EXEC_PARKED)
         remote_scan_end(x->s);
     if (!is_done) {
@@ -660,8 +663,6 @@ void cmd_scan(struct exec *x)
         cursor += CURSOR_MOVED + ((uint64_t)walk.leader_tag << CURSOR_MASTER_SHIFT);
     else if (cluster_on(x->w->front) && !x->in_script) /* Lua prints only 14 digits */
         cursor += cursor_tag(x);
-    if (is_master)
-        scan_tracker_note_page(x->s, is_first);
     if (is_master && !walk.stopped)
         scan_tracker_note_end(x->s);
     scan_reply_head(&x->r, at, walk.stopped ? cursor : 0, walk.keys.replied);

@@ -1,4 +1,5 @@
-/* BUS_SCANS: (be16 client slot | be64 topology index at the scan's first page | u8 scans since the last message)... */
+/* BUS_SCANS: (be16 client slot | be64 topology index at the scan's first page | u8 scans since the last message |
+ * u8 whether a page was just read)... */
 #include "protocols/resp/scan_tracker.h"
 
 #include <string.h>
@@ -13,7 +14,8 @@
 #include "protocols/resp/leader_query.h"
 
 #define MINUTE_US UINT64_C(60000000)
-#define ALL_CLIENTS_US MINUTE_US       /* before and after a move */
+#define SILENCE_US MINUTE_US           /* without a page; it ends an activity */
+#define ALL_CLIENTS_US MINUTE_US       /* after a move */
 #define REPEAT_FOR_US (10 * MINUTE_US) /* after a page, for nodes that restart */
 #define PAUSE_MAX_US (60 * MINUTE_US)  /* a scan without a page for so long is over */
 #define STILL_LEADS UINT64_MAX
@@ -22,7 +24,13 @@ enum { FIRST_START_EPOCH = 2 }; /* a node is added, and then registers itself */
 enum { CLIENT_SLOTS = 1024, NODE_SLOTS = 16, SEND_GAP_US = 100000, REPEAT_GAP_US = 1000000 };
 
 /* Times are those of clock_mono_us. 0 means none, also as an index. */
+struct activity {
+    uint64_t index; /* the lowest at which a scan has begun, since the last silence */
+    uint64_t page_us;
+};
+
 struct client_scans {
+    struct activity activity;        /* on any node */
     uint64_t own_index, own_page_us; /* its latest scan of this node */
     uint64_t unsent_index;           /* the earliest of those that the other nodes have yet to hear of */
     uint64_t other_index, heard_us;  /* its earliest scan of another node since it completed one here */
@@ -34,13 +42,12 @@ struct client_scans {
 
 struct former_role {
     uint64_t index; /* of the view in which this node no longer led the partition, or STILL_LEADS */
-    uint64_t all_clients_until_us;
+    uint64_t lost_us, all_clients_until_us;
 };
 
 struct scan_tracker {
-    struct mutex mutex;      /* guards everything; a leaf */
-    uint64_t activity_us;    /* of any scan on any node */
-    uint64_t activity_index; /* the lowest at which one has begun, since the last long silence */
+    struct mutex mutex;       /* guards everything; a leaf */
+    struct activity activity; /* of any client on any node */
     uint64_t own_page_us, sent_us, repeated_us;
     uint64_t first_index, first_us; /* of the view, and the time, when this process first had a lease */
     struct client_scans clients[CLIENT_SLOTS];
@@ -71,10 +78,15 @@ static bool is_within(uint64_t then_us, uint64_t period_us)
     return then_us != 0 && clock_mono_us() < then_us + period_us;
 }
 
-static void note_activity(struct scan_tracker *t, uint64_t index)
+static void note_activity(struct activity *a, uint64_t index)
 {
-    t->activity_index = is_within(t->activity_us, ALL_CLIENTS_US) ? MIN_OF(t->activity_index, index) : index;
-    t->activity_us = clock_mono_us();
+    a->index = is_within(a->page_us, SILENCE_US) ? MIN_OF(a->index, index) : index;
+    a->page_us = clock_mono_us();
+}
+
+static bool is_active_since(const struct activity *a, uint64_t index)
+{
+    return is_within(a->page_us, SILENCE_US) && a->index < index;
 }
 
 /* ---- telling the other nodes ---- */
@@ -92,6 +104,7 @@ static void encode_scans(struct scan_tracker *t, struct buf *out)
         buf_put_be16(out, (uint16_t)slot);
         buf_put_be64(out, c->unsent_index != 0 ? c->unsent_index : c->own_index);
         buf_put_u8(out, c->unsent_count);
+        buf_put_u8(out, c->unsent_index != 0 || is_within(c->own_page_us, 2 * REPEAT_GAP_US));
         t->sent_us = c->unsent_index != 0 ? now_us : t->sent_us;
         c->unsent_index = c->unsent_count = 0;
     }
@@ -136,11 +149,12 @@ void scan_tracker_note_page(const struct session *s, bool is_first) NO_THREAD_SA
     t->own_page_us = c->own_page_us = clock_mono_us();
     if (is_first) {
         c->is_running = true;
-        c->unsent_count += c->unsent_count < UINT8_MAX;
+        c->unsent_count += !s->repeats_scan && c->unsent_count < UINT8_MAX;
         c->own_index = topology_view(s->w->front->o.topology)->index;
         c->unsent_index = c->unsent_index != 0 ? c->unsent_index : c->own_index;
     }
-    note_activity(t, c->own_index);
+    note_activity(&t->activity, c->own_index);
+    note_activity(&c->activity, c->own_index);
     send_scans(s->w, is_first && !is_within(t->sent_us, SEND_GAP_US));
 }
 
@@ -176,9 +190,14 @@ static void hear_scans(void *front, const struct bus_peer *from, struct bus_requ
         struct client_scans *c = &t->clients[reader_be16(&r) % CLIENT_SLOTS];
         uint64_t index = reader_be64(&r);
         uint8_t count = reader_u8(&r), *unmatched = &c->unmatched[from->node_id % NODE_SLOTS];
+        bool is_reading = reader_u8(&r) != 0;
 
         if (r.bad)
             break;
+        if (is_reading) {
+            note_activity(&t->activity, index);
+            note_activity(&c->activity, index);
+        }
         if (!is_within(c->heard_us, PAUSE_MAX_US))
             c->other_index = 0;
         c->heard_us = clock_mono_us();
@@ -190,8 +209,6 @@ static void hear_scans(void *front, const struct bus_peer *from, struct bus_requ
         }
         c->other_index = c->other_index == 0 ? index : MIN_OF(c->other_index, index);
         *unmatched = (uint8_t)MIN_OF(*unmatched + count, UINT8_MAX);
-        if (count != 0)
-            note_activity(t, index);
     }
     mutex_unlock(&t->mutex);
 }
@@ -206,7 +223,8 @@ void scan_tracker_start(struct resp_front *f)
 static void note_loss(const struct scan_tracker *t, struct former_role *role, uint64_t index)
 {
     role->index = index;
-    if (is_within(t->activity_us, ALL_CLIENTS_US) && t->activity_index < index)
+    role->lost_us = clock_mono_us();
+    if (is_active_since(&t->activity, index))
         role->all_clients_until_us = clock_mono_us() + ALL_CLIENTS_US;
 }
 
@@ -237,19 +255,22 @@ static bool is_needed(const struct resp_front *f, const struct client_scans *c, 
     const struct topology *v = topology_view(f->o.topology);
     const struct topo_partition *p = topo_partition_at(v, partition);
     struct former_role *role = &t->partitions[partition];
-    uint64_t lost;
+    uint64_t lost, lost_us;
 
     if (role->index == STILL_LEADS)
         note_loss(t, role, v->index);
     lost = role->index;
+    lost_us = role->lost_us;
     /* Before a restart, a node has probably led the partitions that prefer it. */
     if (lost == 0 && p != NULL && p->members[0] == topology_node_id(f->o.topology) &&
         topology_node_epoch(f->o.topology) > FIRST_START_EPOCH) {
         if (t->first_index == 0 || is_within(t->first_us, 2 * REPEAT_GAP_US))
             return true; /* it may not have heard of the scan yet */
         lost = t->first_index;
+        lost_us = t->first_us;
     }
     return clock_mono_us() < role->all_clients_until_us || (c->is_running && c->own_index < lost) ||
+           (is_active_since(&c->activity, lost) && is_within(lost_us, PAUSE_MAX_US)) ||
            (c->other_index != 0 && c->other_index < lost && is_within(c->heard_us, PAUSE_MAX_US));
 }
 

@@ -130,6 +130,7 @@ struct session {
     bool reply_off, reply_skip;
     bool follows_redirects; /* CLIENT CAPA redirect */
     bool is_cluster_client; /* it has sent READONLY or asked for the slot map */
+    bool repeats_scan;      /* its SCAN was parked */
     bool is_handed_over;    /* a replica relays it, and it sees the role of that replica */
     bool uses_real_index;   /* it is bound, and has selected its database by that index instead of 0 */
     bool pinged;            /* it has sent PING (redisson.c) */

@@ -2,6 +2,7 @@
 
 import contextlib
 import site
+import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -73,6 +74,18 @@ def a_partition_may_move_on_while_it_is_scanned():
             found += [key for _ in range(3) for key in next(walk)]
             move(indexes, source, target)
         assert set(found + [key for page in walk for key in page]) == KEYS
+
+
+@test("slow")
+def another_scan_from_the_same_address_hides_no_keys_from_a_slow_one():
+    with filled() as (first, second, third):
+        found, walk = scan(first), pages(second, count=5)
+        move(led_by(third), third, first)
+        scan(third)
+        for _ in range(13):  # longer than the minute in which all clients get the moved keys
+            found += next(walk)
+            time.sleep(5)
+        assert set(found + [key for page in walk for key in page] + scan(third)) == KEYS
 
 
 @test("slow", "faults")
