@@ -231,8 +231,9 @@ static void session_starved(struct conn *c)
     struct session *s = c->session;
     struct reply r = session_reply(s);
 
-    if (s->authenticated) /* for the client's retry */
-        (void)maxmemory_make_room(s->w->front, s->db, 3 * (uint64_t)s->scan.wanted);
+    /* For the client's retry. The command is not known yet. */
+    if (s->authenticated && acl_may_add_data(s))
+        (void)maxmemory_make_room(s->w->front, s->db, s->scan.wanted);
     reply_err(&r, ERR_NOMEM);
     session_count_error(s->w, (const uint8_t *)"OOM ", 4);
 }

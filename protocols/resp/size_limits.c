@@ -40,10 +40,11 @@ static bool refuse_claim(struct exec *x, uint64_t bytes)
 {
     bool freeing = !x->in_exec && x->guards_count != 0 && resp_is_freeing(x->w->front);
 
-    if (claim_command(x, bytes))
+    if (claim_command(x, bytes)) {
+        maxmemory_take_room(x->w->front, bytes);
         return false;
-    /* The request, the value and its copy for the log. */
-    freeing |= (x->cmd->flags & CMD_DENYOOM) && maxmemory_make_room(x->w->front, x->s->db, 3 * bytes) &&
+    }
+    freeing |= (x->cmd->flags & CMD_DENYOOM) && maxmemory_make_room(x->w->front, x->s->db, bytes) &&
                !x->in_exec && x->guards_count != 0;
     if (freeing && cluster_retry_later(x))
         return true;
@@ -106,13 +107,21 @@ size_t exec_room(struct exec *x, struct slice key)
     return kv_taps_exist() ? MIN_OF(room, cdc_max_bytes(x, key)) : room;
 }
 
+/* A handler that has begun cannot wait, so the room is for the client's retry. Returns false. */
+static bool refuse_growth(struct exec *x, uint64_t bytes)
+{
+    if (x->cmd->flags & CMD_DENYOOM)
+        (void)maxmemory_make_room(x->w->front, x->s->db, bytes);
+    reply_err(&x->r, ERR_NOMEM);
+    return false;
+}
+
 static bool claim_or_reply(struct exec *x, uint64_t bytes)
 {
     if (GM_LIKELY(!budget_must_claim(bytes)) ||
         (x->cmd->flags & CMD_DENYOOM ? budget_claim_admitted(bytes) : budget_claim(bytes)))
         return true;
-    reply_err(&x->r, ERR_NOMEM);
-    return false;
+    return refuse_growth(x, bytes);
 }
 
 /* Claims for a value include its copy in the log. CDC has both as JSON, which may be twice as long. */
@@ -128,10 +137,8 @@ bool exec_claim(struct exec *x, uint64_t bytes)
 
 bool exec_claim_length(struct exec *x, uint64_t from, uint64_t to)
 {
-    if (to >= from + BUDGET_LARGE && !maxmemory_budget_allows(x->w->front, x->s->db, to - from)) {
-        reply_err(&x->r, ERR_NOMEM);
-        return false;
-    }
+    if (to >= from + BUDGET_LARGE && !maxmemory_budget_allows(x->w->front, x->s->db, to - from))
+        return refuse_growth(x, to - from);
     return to <= from || claim_or_reply(x, to - from);
 }
 

@@ -397,6 +397,13 @@ static bool queue_here(struct exec *x)
            cluster_check_here(x, slot, x->s->readonly && (x->cmd->flags & CMD_READONLY));
 }
 
+/* Parks the command while a cache makes room for a transaction of this size. */
+static bool awaits_room(struct exec *x, uint64_t size, uint32_t flags)
+{
+    return (flags & CMD_DENYOOM) && maxmemory_make_room(x->w->front, x->s->db, size) && !x->in_exec &&
+           cluster_retry_later(x);
+}
+
 void transaction_queue(struct exec *x)
 {
     struct transaction *tx = transaction_of(x->s);
@@ -422,6 +429,8 @@ void transaction_queue(struct exec *x)
         return;
     }
     if (tx->bytes + bytes >= BUDGET_LARGE && !budget_claim(bytes)) {
+        if (awaits_room(x, tx->bytes + bytes, tx->flags | x->cmd->flags))
+            return;
         reply_err(&x->r, ERR_NOMEM);
         transaction_fail(x->s);
         return;
@@ -637,7 +646,8 @@ static bool refuse_captured(struct exec *x, const struct transaction *tx, uint32
     return false;
 }
 
-/* Claims memory for all commands at once, since none may fail after the first has run. Leaves the partitions if there is none. */
+/* Claims memory for all commands at once, since none may fail after the first has run. Leaves the partitions if there is none,
+ * and may park the command. */
 static bool refuse_for_memory(struct exec *x, const struct transaction *tx)
 {
     uint64_t kept = 0, temporary = 0;
@@ -652,8 +662,9 @@ static bool refuse_for_memory(struct exec *x, const struct transaction *tx)
     }
     if (budget_claim(kept + temporary))
         return false;
-    reply_error(&x->r, "EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.");
     (void)exec_leave(x);
+    if (!awaits_room(x, MAX_OF(tx->bytes, kept / 2), tx->flags))
+        reply_error(&x->r, "EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.");
     return true;
 }
 
@@ -1052,10 +1063,12 @@ void cmd_exec(struct exec *x)
         return;
     }
     if (tx->flags & CMD_WALKS) {
-        if (refuse_for_memory(x, tx))
-            transaction_drop(s);
-        else if (begin_pieces(x, tx))
+        if (refuse_for_memory(x, tx)) {
+            if (x->outcome != EXEC_PARKED)
+                transaction_drop(s);
+        } else if (begin_pieces(x, tx)) {
             run_pieces(x, tx);
+        }
         return;
     }
     if ((n > 0 && (!exec_enter_indexes(x, n) || (kv_taps_exist() && refuse_captured(x, tx, 0)))) || refuse_for_memory(x, tx)) {

@@ -228,6 +228,15 @@ bool acl_has_command(const struct session *s, const char *name)
     return allowed;
 }
 
+bool acl_may_add_data(const struct session *s)
+{
+    for (size_t i = 0; i < COMMANDS; i++)
+        if ((command_table[i].flags & (CMD_WRITE | CMD_DENYOOM)) == (CMD_WRITE | CMD_DENYOOM) &&
+            acl_has_command(s, command_table[i].fullname))
+            return true;
+    return false;
+}
+
 /* For a command without arguments, which may need access to all keys. */
 static bool may_repeat(const struct session *s, const char *name)
 {

@@ -66,6 +66,7 @@ static inline bool acl_shows_key(const struct session *s, uint32_t db, struct sl
 bool acl_shows_message(const struct session *s, struct slice channel, struct slice payload);
 /* Whether the session's ACL includes the command, such as "config|set". */
 bool acl_has_command(const struct session *s, const char *name);
+bool acl_may_add_data(const struct session *s); /* with any command, to any key */
 
 /* Formats "User ada has no permissions to run the 'get' command" or similar. Includes `what` if given. */
 void acl_explain(char *text, size_t size, const char *user, const struct command *c, enum acl_denied why,

@@ -14,12 +14,14 @@
 #include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/session.h"
+#include "protocols/resp/transaction.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/database_binding.h"
 
 #define REMEASURE_US 1000
 #define ROOM_WANTED_US 5000000
+#define WRITE_COPIES 3 /* the request, the value and its copy for the log */
 
 enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
 
@@ -220,9 +222,13 @@ static bool limit_own_pool(struct resp_front *f, const struct limits *l, uint32_
     uint64_t wanted = clock_mono_us() < LOAD(f->room_wanted_until_us) ? LOAD(f->room_wanted) : 0;
     bool evicts = l->policies.of[db] != KV_NOEVICTION;
 
-    if (evicts && l->room != UINT64_MAX)
-        limit = MIN_OF(limit, scaled(minus(l->room, l->memory.pool_led_bytes[MEMORY_POOL_SHARED] + wanted),
-                                     (double)max / l->cache_maxmemory));
+    if (evicts && l->room != UINT64_MAX) {
+        uint64_t room = minus(l->room, l->memory.pool_led_bytes[MEMORY_POOL_SHARED]);
+
+        room =
+            MAX_OF(minus(room, wanted), room / 16); /* a large write does not make a cache refuse its own */
+        limit = MIN_OF(limit, scaled(room, (double)max / l->cache_maxmemory));
+    }
     return apply_limit(f, l, db, limit, evicts,
                        bytes > limit || (evicts && limit == 0 && l->memory.led != 0));
 }
@@ -264,22 +270,30 @@ bool maxmemory_budget_allows(const struct resp_front *f, uint32_t db, uint64_t b
            engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY) >= bytes;
 }
 
-bool maxmemory_make_room(struct resp_front *f, uint32_t db, uint64_t bytes)
+bool maxmemory_make_room(struct resp_front *f, uint32_t db, uint64_t size)
 {
     struct partitions_memory m;
-    uint64_t cached = 0, now_us = clock_mono_us();
+    uint64_t bytes = WRITE_COPIES * size, cached = 0, now_us = clock_mono_us();
 
-    if (config_databases(f->o.config) == NULL)
+    if (config_databases(f->o.config) == NULL ||
+        partitions_exceed_memory(f->o.partitions, partitions_pool_of(f->o.partitions, db)))
         return false;
     partitions_measure_memory(f->o.partitions, &m);
     for (uint32_t other = 0; other < KV_DATABASES; other++)
         cached += other != db && LOAD(f->pools[other].evicts) ? m.pool_led_bytes[other] : 0;
     if (cached == 0 || bytes > budget_data_limit()) /* it would empty them in vain */
         return false;
-    STORE(f->room_wanted,
-          now_us < LOAD(f->room_wanted_until_us) ? MAX_OF(bytes, LOAD(f->room_wanted)) : bytes);
-    STORE(f->room_wanted_until_us, now_us + ROOM_WANTED_US);
+    if (now_us >= LOAD(f->room_wanted_until_us) || bytes >= LOAD(f->room_wanted)) {
+        STORE(f->room_wanted, bytes);
+        STORE(f->room_wanted_until_us, now_us + ROOM_WANTED_US);
+    }
     return true;
+}
+
+void maxmemory_take_room(struct resp_front *f, uint64_t size)
+{
+    if (GM_UNLIKELY(LOAD(f->room_wanted) != 0) && WRITE_COPIES * size >= LOAD(f->room_wanted))
+        STORE(f->room_wanted, 0);
 }
 
 bool resp_evicts_any_key(const struct resp_front *f)
@@ -372,11 +386,23 @@ static bool awaits_cache(const struct resp_front *f, uint32_t db)
            !partitions_exceed_memory(f->o.partitions, pool);
 }
 
+/* Memory is short, perhaps only because of this large request, and a cache will make room. */
+static bool displaces_cache(const struct exec *x, uint32_t db)
+{
+    uint64_t size = x->s->in_multi ? transaction_bytes(x->s) : 0;
+
+    for (uint32_t i = 0; i < x->argc; i++)
+        size += x->argv[i].len;
+    return size >= BUDGET_LARGE && resp_is_out_of_memory(x->w->front, db) &&
+           maxmemory_make_room(x->w->front, db, size);
+}
+
 bool resp_await_memory(struct exec *x, uint32_t db)
 {
     uint64_t pending, done;
 
     partitions_freeing(x->w->front->o.partitions, &pending, &done); /* first: they may end meanwhile */
     measure_again(x->w->front, db, done);
-    return ((pending != 0 && budget_is_short()) || awaits_cache(x->w->front, db)) && cluster_retry_later(x);
+    return (displaces_cache(x, db) || (pending != 0 && budget_is_short()) || awaits_cache(x->w->front, db)) &&
+           cluster_retry_later(x);
 }

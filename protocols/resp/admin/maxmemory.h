@@ -49,9 +49,11 @@ struct maxmemory_usage maxmemory_usage(struct resp_front *f);
 void maxmemory_enforce(struct resp_front *f);
 /* The same from the callback of config_on_change. */
 void maxmemory_apply_options(void *front);
-/* A write to `db` could not claim `bytes`. Makes the caches leave that much free for a while. False: no cache in
- * another database has keys. */
-bool maxmemory_make_room(struct resp_front *f, uint32_t db, uint64_t bytes);
+/* A write of `size` bytes to `db` lacks memory. Makes the caches leave room for it for a while. False: that
+ * would not help. */
+bool maxmemory_make_room(struct resp_front *f, uint32_t db, uint64_t size);
+/* A write of that size has got its memory, so the caches need not shrink further for it. */
+void maxmemory_take_room(struct resp_front *f, uint64_t size);
 /* Whether `bytes` more fit in the keys' memory budget, or eviction can free them. */
 bool maxmemory_budget_allows(const struct resp_front *f, uint32_t db, uint64_t bytes);
 

@@ -156,10 +156,9 @@ bool forward_refuse_node_command(struct exec *x)
 
     if (c->id != COMMAND_SHUTDOWN && c->id != COMMAND_DEBUG && c->id != COMMAND_GOMSG)
         return false;
-    reply_errorf(
-        &x->r,
-        "ERR '%s' would reach the primary, to which this connection is relayed since its first write. "
-        "Open a new connection",
-        c->fullname);
+    reply_errorf(&x->r,
+                 "ERR '%s' would reach the primary, to which this connection is relayed. "
+                 "Open a new connection",
+                 c->fullname);
     return true;
 }

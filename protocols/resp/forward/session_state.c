@@ -130,7 +130,8 @@ static void read_tracking(struct session *s, struct reader *r)
 static void read_queued_command(struct session *s, struct reader *r)
 {
     struct buf reply = {0};
-    struct exec x = {.s = s, .w = s->w, .r = {.out = &reply, .proto = s->proto}};
+    /* As within EXEC, the command cannot be parked. */
+    struct exec x = {.s = s, .w = s->w, .r = {.out = &reply, .proto = s->proto}, .in_exec = true};
     struct slice *argv = read_slices(r, &x.argc);
 
     x.argv = argv;

@@ -4,6 +4,7 @@ import contextlib
 import select
 import signal
 import site
+import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -92,15 +93,56 @@ def a_cache_with_too_high_a_limit_makes_room_for_others():
         eventually(lambda: database(jobs, 1)["used_memory"] < 6 * MIB)
 
 
-@test("slow")
-def a_cache_makes_room_for_a_large_write():
+LARGE_WRITES = {
+    "set": lambda size: [("SET", "job", b"x" * size)],
+    "transaction": lambda size: [("MULTI",), ("SET", "job", b"x" * size), ("EXEC",)],
+    "setrange": lambda size: [("SETRANGE", "job", size - 1, "x")],
+}
+
+
+@contextlib.contextmanager
+def full_cache():
     skip_if_sanitized("freed memory stays resident")
     with Node(f"--kv.databases={HUGE_CACHE}", "--node.memory_limit=256MiB").start() as node:
         cache = connect(node, ("SELECT", 1))
         for i in range(60):
             fill(cache, f"page:{i}:", 1000)
         eventually(lambda: database(cache, 1)["evicted_keys"] > 0)
-        eventually(lambda: connect(node).call("SET", "job", b"x" * (24 * MIB)), retry=("OOM", OSError))
+        yield node, cache
+
+
+@test("slow", cases={f"a_cache_makes_room_for_a_large_{kind}": (kind,) for kind in LARGE_WRITES})
+def a_cache_makes_room(kind):
+    with full_cache() as (node, _):
+
+        def stored():
+            return connect(node).pipeline([*LARGE_WRITES[kind](24 * MIB), ("STRLEN", "job")])[-1] == 24 * MIB
+
+        eventually(stored, retry=(OSError,))
+
+
+@test("slow")
+def a_cache_accepts_writes_while_it_makes_room():
+    with full_cache() as (node, cache):
+        before = cache.call("DBSIZE")
+        with contextlib.suppress(OSError):
+            connect(node).pipeline(LARGE_WRITES["set"](70 * MIB))
+        eventually(lambda: cache.call("DBSIZE") < before * 0.9)
+        for _ in range(10):
+            time.sleep(0.1)
+            assert cache.call("DBSIZE") > 0
+        eventually(lambda: cache.call("SET", "page", 1), retry=("OOM",))
+
+
+@test("slow")
+def a_reader_cannot_empty_a_cache():
+    with full_cache() as (node, cache):
+        connect(node, ("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read"))
+        with contextlib.suppress(OSError):
+            connect(node, ("AUTH", "reader", "secret")).pipeline(LARGE_WRITES["set"](70 * MIB))
+        for _ in range(10):
+            time.sleep(0.1)
+            assert cache.call("DBSIZE") > 10000
 
 
 @test()
@@ -194,9 +236,11 @@ def a_redis_replica_loses_only_the_bound_database():
         while not (header := replica.line()):
             pass
         replica.read(int(header[1:]))
-        as_cache(node).pipeline([("SET", "page", 1), ("COPY", "page", "job", "DB", 0), ("FLUSHALL",)])
+        as_cache(node).pipeline([("RPUSH", "page", 1), ("COPY", "page", "job", "DB", 0), ("FLUSHALL",)])
+        feed = []
         while not (command := replica.reply())[0].startswith(b"FLUSH"):
-            assert b"0" not in command[-1:], command
+            feed.append(command)
+        assert [b"COPY", b"page", b"job", b"REPLACE"] in feed and [b"SELECT", b"0"] not in feed, feed
         assert command == [b"FLUSHDB"]
 
 
