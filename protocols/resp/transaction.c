@@ -400,7 +400,10 @@ static bool queue_here(struct exec *x)
 /* Parks the command while a cache makes room for a transaction of this size. */
 static bool awaits_room(struct exec *x, uint64_t size, uint32_t flags)
 {
-    return (flags & CMD_DENYOOM) && maxmemory_make_room(x->w->front, x->s->db, size) && !x->in_exec &&
+    struct resp_front *f = x->w->front;
+
+    return (flags & CMD_DENYOOM) && !x->s->multi_failed &&
+           maxmemory_make_room(f, database_of(f, transaction_database(x->s) % KV_DATABASES), size) && !x->in_exec &&
            cluster_retry_later(x);
 }
 

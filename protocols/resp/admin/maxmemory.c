@@ -11,6 +11,7 @@
 #include "config/change.h"
 #include "partition/memory_accounting.h"
 #include "partition/slot_routing.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/session.h"
@@ -21,6 +22,8 @@
 
 #define REMEASURE_US 1000
 #define ROOM_WANTED_US 5000000
+/* A large write leaves the caches this part of their room, so that they accept their own writes. */
+#define CACHE_FLOOR_DIVISOR 16
 #define WRITE_COPIES 3 /* the request, the value and its copy for the log */
 
 enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
@@ -225,8 +228,7 @@ static bool limit_own_pool(struct resp_front *f, const struct limits *l, uint32_
     if (evicts && l->room != UINT64_MAX) {
         uint64_t room = minus(l->room, l->memory.pool_led_bytes[MEMORY_POOL_SHARED]);
 
-        room =
-            MAX_OF(minus(room, wanted), room / 16); /* a large write does not make a cache refuse its own */
+        room = MAX_OF(minus(room, wanted), room / CACHE_FLOOR_DIVISOR);
         limit = MIN_OF(limit, scaled(room, (double)max / l->cache_maxmemory));
     }
     return apply_limit(f, l, db, limit, evicts,
@@ -281,7 +283,7 @@ bool maxmemory_make_room(struct resp_front *f, uint32_t db, uint64_t size)
     partitions_measure_memory(f->o.partitions, &m);
     for (uint32_t other = 0; other < KV_DATABASES; other++)
         cached += other != db && LOAD(f->pools[other].evicts) ? m.pool_led_bytes[other] : 0;
-    if (cached == 0 || bytes > budget_data_limit()) /* it would empty them in vain */
+    if (cached <= budget_data_limit() / CACHE_FLOOR_DIVISOR || bytes > budget_data_limit())
         return false;
     if (now_us >= LOAD(f->room_wanted_until_us) || bytes >= LOAD(f->room_wanted)) {
         STORE(f->room_wanted, bytes);
@@ -390,10 +392,13 @@ static bool awaits_cache(const struct resp_front *f, uint32_t db)
 static bool displaces_cache(const struct exec *x, uint32_t db)
 {
     uint64_t size = x->s->in_multi ? transaction_bytes(x->s) : 0;
+    uint32_t flags = x->cmd->flags | (x->s->in_multi ? transaction_flags(x->s) : 0);
 
+    if (config_databases(x->w->front->o.config) == NULL || !(flags & (CMD_DENYOOM | CMD_MAY_REPLICATE)))
+        return false;
     for (uint32_t i = 0; i < x->argc; i++)
         size += x->argv[i].len;
-    return size >= BUDGET_LARGE && resp_is_out_of_memory(x->w->front, db) &&
+    return size >= BUDGET_LARGE && resp_is_out_of_memory(x->w->front, db) && acl_may_add_data(x->s) &&
            maxmemory_make_room(x->w->front, db, size);
 }
 
@@ -403,6 +408,8 @@ bool resp_await_memory(struct exec *x, uint32_t db)
 
     partitions_freeing(x->w->front->o.partitions, &pending, &done); /* first: they may end meanwhile */
     measure_again(x->w->front, db, done);
+    if (x->s->multi_failed) /* each remaining command would wait in vain */
+        return false;
     return (displaces_cache(x, db) || (pending != 0 && budget_is_short()) || awaits_cache(x->w->front, db)) &&
            cluster_retry_later(x);
 }

@@ -93,9 +93,11 @@ def a_cache_with_too_high_a_limit_makes_room_for_others():
         eventually(lambda: database(jobs, 1)["used_memory"] < 6 * MIB)
 
 
+CLOSED = (OSError, EOFError)  # if a request does not fit in memory
 LARGE_WRITES = {
     "set": lambda size: [("SET", "job", b"x" * size)],
     "transaction": lambda size: [("MULTI",), ("SET", "job", b"x" * size), ("EXEC",)],
+    "select": lambda size: [("SELECT", 1), ("MULTI",), ("SELECT", 0), ("SET", "job", b"x" * size), ("EXEC",)],
     "setrange": lambda size: [("SETRANGE", "job", size - 1, "x")],
 }
 
@@ -118,14 +120,14 @@ def a_cache_makes_room(kind):
         def stored():
             return connect(node).pipeline([*LARGE_WRITES[kind](24 * MIB), ("STRLEN", "job")])[-1] == 24 * MIB
 
-        eventually(stored, retry=(OSError,))
+        eventually(stored, retry=CLOSED)
 
 
 @test("slow")
 def a_cache_accepts_writes_while_it_makes_room():
     with full_cache() as (node, cache):
         before = cache.call("DBSIZE")
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(*CLOSED):
             connect(node).pipeline(LARGE_WRITES["set"](70 * MIB))
         eventually(lambda: cache.call("DBSIZE") < before * 0.9)
         for _ in range(10):
@@ -135,14 +137,27 @@ def a_cache_accepts_writes_while_it_makes_room():
 
 
 @test("slow")
+def a_failed_transaction_does_not_wait_for_memory():
+    with full_cache() as (node, _):
+        client = connect(node, ("MULTI",))
+        while client.pipeline([("SET", "job", b"x" * 20_000)]) == [b"QUEUED"]:
+            pass
+        assert str(client.pipeline([*[("SET", "tiny", 1)] * 1000, ("EXEC",)])[-1]).startswith("EXECABORT")
+
+
+@test("slow")
 def a_reader_cannot_empty_a_cache():
     with full_cache() as (node, cache):
-        connect(node, ("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read"))
-        with contextlib.suppress(OSError):
+        before = cache.call("DBSIZE")
+        connect(node, ("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read", "+@transaction"))
+        with contextlib.suppress(*CLOSED):
+            lookups = [("EXISTS", b"k" * MIB)] * 55
+            connect(node, ("AUTH", "reader", "secret")).pipeline([("MULTI",), *lookups, ("EXEC",)])
+        with contextlib.suppress(*CLOSED):
             connect(node, ("AUTH", "reader", "secret")).pipeline(LARGE_WRITES["set"](70 * MIB))
         for _ in range(10):
             time.sleep(0.1)
-            assert cache.call("DBSIZE") > 10000
+            assert cache.call("DBSIZE") > before / 2
 
 
 @test()
