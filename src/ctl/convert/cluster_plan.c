@@ -17,7 +17,7 @@ static const char *const protocols[ORIGIN_COUNT] = {"resp", "kafka", "amqp"};
 
 /* The settings that the cluster options replace. */
 static const char *const clustering[ORIGIN_COUNT] = {
-    "cluster-enabled *-announce-ip *-announce-port " REPLICAOF,
+    ("cluster-enabled *-announce-ip *-announce-port " REPLICAOF),
     "controller.quorum.* broker.id process.roles *.replication.factor min.insync.replicas *.min.isr",
     "cluster_formation.* cluster_node_name"};
 
