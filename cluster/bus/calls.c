@@ -335,4 +335,5 @@ void bus_call_cancel(struct bus_call *c)
         c->state = CALL_NONE;
     }
     mutex_unlock(&s->lock);
+    c->bus = NULL; /* its owner may outlive the bus, and cancel again */
 }

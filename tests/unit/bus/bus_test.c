@@ -112,6 +112,8 @@ Test(bus, a_cancelled_call_is_never_done)
     cr_assert_eq(r.done, 0);
     call_cancel(&r, 0); /* again is fine */
     stop_nodes(2);
+    cr_assert_null(r.call.bus, "another cancellation would use the freed bus");
+    bus_call_cancel(&r.call);
 }
 
 Test(bus, calls_under_way_end_when_the_peer_goes_and_when_the_bus_closes)
