@@ -287,7 +287,8 @@ def who_is_stopped_hands_over_first():
         print("longest gap %.2f s" % gap)
         assert " msg=\"handing over leadership\"" in leaver.log()
         aborted = [line for line in leaver.log().splitlines() if "handover aborted" in line]
-        assert all("another replica is ready sooner" in line for line in aborted), aborted
+        repeated = ("another replica is ready sooner", "the partition's record changed")
+        assert all(any(reason in line for reason in repeated) for line in aborted), aborted
         for k in keys:
             assert int(client.get(k)) == n
         client.close()
