@@ -10,7 +10,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from redis_failover_client import Client, LEASE, UNKNOWN, equal
-from local_cluster import Cluster
+from local_cluster import Cluster, partitions
 from node import PATIENCE, THREADS, eventually
 from node_stats_readers import disk_held
 from runner import run_tests, test
@@ -275,6 +275,8 @@ def who_is_stopped_hands_over_first():
         for k in keys:
             assert client.call(k, "SET", k, "1") == b"OK"
         leaver = led_by(c, client, keys)
+        # Each new leader sets its lag allowance once. That change of the record would restart a handover.
+        eventually(lambda: all(p["version"] > p["epoch"] for p in partitions(leaver)))
         stopping = threading.Thread(target=leaver.stop)
         stopping.start()
         gap, last, n = 0, time.monotonic(), 1
@@ -287,8 +289,7 @@ def who_is_stopped_hands_over_first():
         print("longest gap %.2f s" % gap)
         assert " msg=\"handing over leadership\"" in leaver.log()
         aborted = [line for line in leaver.log().splitlines() if "handover aborted" in line]
-        repeated = ("another replica is ready sooner", "the partition's record changed")
-        assert all(any(reason in line for reason in repeated) for line in aborted), aborted
+        assert all("another replica is ready sooner" in line for line in aborted), aborted
         for k in keys:
             assert int(client.get(k)) == n
         client.close()
