@@ -96,8 +96,8 @@ def settled(cluster):
 
 
 def fill(shards):
-    for master in shards:
-        connect(master).pipeline([("SET", key, key) for key in KEYS])
+    replies = [reply for master in shards for reply in connect(master).pipeline([("SET", key, key) for key in KEYS])]
+    assert replies.count(b"OK") == len(KEYS), replies
 
 
 def scan(client):
@@ -214,7 +214,7 @@ def the_address_is_disabled_when_logins_become_optional_or_the_mode_changes():
             node.ctl("config", "set", "security.allow_unauthenticated", "no")
 
 
-@test("faults")
+@test("faults", "default-acks")
 def the_survivors_of_a_failover_replicate_each_other():
     with started() as cluster:
         fill(settled(cluster))
