@@ -142,7 +142,7 @@ static void on_chunk(struct bus_call *c, int err, struct slice payload)
     p->job = (struct bg_job){.run = run_write, .done = on_written, .reply_to = p->r->w};
     p->in_flight = true;
     __atomic_add_fetch(&p->r->jobs, 1, __ATOMIC_ACQ_REL);
-    bg_submit(p->r->o.workers, BG_DISK, &p->job);
+    bg_submit(p->r->o.workers, BG_TRANSFER, &p->job);
 }
 
 static void request_chunk(struct pieces *p)

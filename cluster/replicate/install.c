@@ -145,7 +145,7 @@ static void got_chunk(struct bus_call *c, int err, struct slice payload)
     i->job.reply_to = i->r->w;
     i->under_way = true;
     __atomic_add_fetch(&i->r->jobs, 1, __ATOMIC_ACQ_REL);
-    bg_submit(i->r->o.workers, BG_DISK, &i->job);
+    bg_submit(i->r->o.workers, BG_TRANSFER, &i->job);
 }
 
 static void ask_chunk(struct install *i)

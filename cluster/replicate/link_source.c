@@ -104,7 +104,7 @@ static int read_batches(struct link_read *read, struct rlog *l, struct fetch_log
     if (!read->prefetched && (err == ERR_AGAIN || (err == 0 && span->len != 0 && !log_span_is_warm(span)))) {
         read->job = (struct bg_job){.run = prefetch, .done = prefetched, .reply_to = read->r->w};
         __atomic_add_fetch(&read->r->jobs, 1, __ATOMIC_ACQ_REL);
-        bg_submit(read->r->o.workers, BG_DISK, &read->job);
+        bg_submit(read->r->o.workers, BG_TRANSFER, &read->job);
         return ERR_PARKED;
     }
     if (err != 0)

@@ -508,7 +508,7 @@ static void read_elsewhere(struct session *s, struct rpos *pos, const struct log
     c->job.reply_to = s->r->w;
     pos->cold = true;
     __atomic_add_fetch(&s->r->jobs, 1, __ATOMIC_ACQ_REL);
-    bg_submit(s->r->o.workers, BG_DISK, &c->job);
+    bg_submit(s->r->o.workers, BG_TRANSFER, &c->job);
 }
 
 /* ---- answering ------------------------------------------------------------------------------------------------------------------------- */

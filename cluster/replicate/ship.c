@@ -105,7 +105,7 @@ static void export_keys(void *arg, int err)
     o->start = image.start;
     o->keys_end = image.end;
     o->size = image.bytes;
-    bg_submit(o->r->o.workers, BG_FREE, &o->job);
+    bg_submit(o->r->o.workers, BG_SNAPSHOT, &o->job);
 }
 
 static void submit_open(struct open_job *o)
@@ -114,7 +114,7 @@ static void submit_open(struct open_job *o)
     if (o->keys)
         partitions_between_snapshots(o->r->o.partitions, export_keys, o);
     else
-        bg_submit(o->r->o.workers, BG_FREE, &o->job);
+        bg_submit(o->r->o.workers, BG_SNAPSHOT, &o->job);
 }
 
 static void end_open(struct open_job *o)
@@ -130,7 +130,7 @@ static void made_snapshot(void *arg, int err)
     if (err != 0 && err != ERR_AGAIN)
         diag_warn("cannot create a snapshot for a follower", "partition=%u error=%s", o->key.partition, err_name(err));
     /* Whatever came of it, there is one now or there is not. */
-    bg_submit(o->r->o.workers, BG_FREE, &o->job);
+    bg_submit(o->r->o.workers, BG_SNAPSHOT, &o->job);
 }
 
 /* What is left of a snapshot pins the log for a while. */
@@ -375,7 +375,7 @@ static void submit_read(struct read_job *j)
         seed_pay(j->r, j->len);
     j->ship->read_to = j->pos + j->len;
     __atomic_add_fetch(&j->r->jobs, 1, __ATOMIC_ACQ_REL);
-    bg_submit(j->r->o.workers, BG_DISK, &j->job);
+    bg_submit(j->r->o.workers, BG_TRANSFER, &j->job);
 }
 
 void ships_soon(struct repl_shard *r)

@@ -226,10 +226,7 @@ static void submit(struct rpart *part, enum work_kind kind)
     part->work_err = 0;
     part->job.reply_to = part->r->w;
     __atomic_add_fetch(&part->r->jobs, 1, __ATOMIC_ACQ_REL);
-    if (is_handover_work(kind)) /* rule 25 */
-        bg_submit_urgent(part->r->o.workers, &part->job);
-    else
-        bg_submit(part->r->o.workers, BG_FREE, &part->job);
+    bg_submit(part->r->o.workers, is_handover_work(kind) ? BG_URGENT : BG_REPLICATE, &part->job); /* rule 25 */
 }
 
 void work_expedite(struct rpart *part)

@@ -358,5 +358,5 @@ void local_query_start(struct local_query *q, struct worker *w)
     log_commit_init(&q->commit, w, committed);
     io_timer_init(&q->timer, poll_commit);
     q->job = (struct bg_job){.reply_to = w, .run = run, .done = await_commit};
-    bg_submit_query(q->service->o.workers, &q->job);
+    bg_submit(q->service->o.workers, BG_QUERY, &q->job);
 }

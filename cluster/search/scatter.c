@@ -119,7 +119,7 @@ static void part_done(struct local_query *q)
         finish(c);
     } else {
         c->merge_job = (struct bg_job){.reply_to = c->worker, .run = run_merge, .done = merged};
-        bg_submit_query(c->service->o.workers, &c->merge_job);
+        bg_submit(c->service->o.workers, BG_QUERY, &c->merge_job);
     }
 }
 

@@ -151,7 +151,7 @@ static void on_handoff(void *arg, const struct bus_peer *from, struct bus_reques
     buf_put_slice(&h->payload, reader_slice(&in, reader_left(&in)));
     list_push_back(&all->taken, &h->node);
     h->job = (struct bg_job){.reply_to = f->o.data, .run = take_all, .done = taken};
-    bg_submit(f->o.workers, BG_FREE, &h->job);
+    bg_submit(f->o.workers, BG_QUEUE, &h->job);
 }
 
 /* ---- start and stop ---- */

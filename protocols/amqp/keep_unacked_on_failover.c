@@ -119,7 +119,7 @@ static void all_reported(struct broadcast *b)
     c->job.run = notify_queues;
     c->job.done = on_notified;
     c->job.reply_to = c->claims->front->o.data;
-    bg_submit(c->claims->front->o.workers, BG_FREE, &c->job);
+    bg_submit(c->claims->front->o.workers, BG_QUEUE, &c->job);
 }
 
 /* A node that has just started has no clients yet, and its earlier deliveries are forfeited. */

@@ -175,7 +175,7 @@ int amqp_offload_start(struct amqp_session *s, const struct amqp_batch_part *par
     a->job.reply_to = s->aw->worker;
     b->aside = a;
     amqp_session_park(s);
-    bg_submit(s->front->o.workers, BG_FREE, &a->job);
+    bg_submit(s->front->o.workers, BG_MESSAGE, &a->job);
     return ERR_PARKED;
 }
 

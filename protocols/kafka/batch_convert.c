@@ -324,7 +324,7 @@ int kafka_convert_start(struct kafka_session *s, struct kafka_convert *m)
     m->job.reply_to = s->conn->worker;
     m->job.run = convert_run;
     m->job.done = convert_done;
-    bg_submit(s->front->options.workers, BG_FREE, &m->job);
+    bg_submit(s->front->options.workers, BG_PRODUCE, &m->job);
     return KAFKA_RETRY;
 }
 

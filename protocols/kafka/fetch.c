@@ -221,7 +221,7 @@ static void catch_up(struct kafka_session *s, struct stream *st)
     stream_ref(st);
     c->stream = st;
     c->job.run = catch_up_run;
-    bg_submit(s->front->options.workers, BG_FREE, &c->job);
+    bg_submit(s->front->options.workers, BG_REPLICATE, &c->job);
 }
 
 static int64_t part_limit(const struct fetch_part *p)

@@ -318,7 +318,7 @@ static void drop_lost(struct kafka_front *f, uint32_t partition)
     d->partition = partition;
     d->bg.run = drop_run;
     atomic_store(&part->dropping, true);
-    bg_submit(f->options.workers, BG_FREE, &d->bg);
+    bg_submit(f->options.workers, BG_UPKEEP, &d->bg);
 }
 
 /* ---- deadlines, continued ----------------------------------------------------------------------------- */

@@ -231,7 +231,7 @@ static int run(struct kafka_session *s, struct kafka_request *rq, bool (*reads)(
     j->job.reply_to = s->conn->worker;
     j->job.run = job_run;
     j->job.done = job_done;
-    bg_submit(s->front->options.workers, BG_FREE, &j->job);
+    bg_submit(s->front->options.workers, BG_LOOKUP, &j->job);
     return KAFKA_WAIT;
 }
 

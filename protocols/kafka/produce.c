@@ -688,7 +688,7 @@ static void offload_later(struct worker *w, struct io_timer *t)
         if (handing_over(a->front, &a->p.parts[i]) != PARTITION_NONE)
             a->p.parts[i].code = 0;
     }
-    bg_submit(a->front->options.workers, BG_FREE, &a->job);
+    bg_submit(a->front->options.workers, BG_PRODUCE, &a->job);
 }
 
 static void offload_done(struct bg_job *job)
@@ -736,7 +736,7 @@ static int offload_start(struct kafka_session *s, const struct kafka_request *rq
     a->job.reply_to = s->conn->worker;
     a->job.run = offload_run;
     a->job.done = offload_done;
-    bg_submit(s->front->options.workers, BG_FREE, &a->job);
+    bg_submit(s->front->options.workers, BG_PRODUCE, &a->job);
     return KAFKA_DONE;
 }
 

@@ -274,7 +274,7 @@ int kafka_open_start(struct kafka_session *s, struct kafka_open *o)
     o->job.reply_to = s->conn->worker;
     o->job.run = open_run;
     o->job.done = open_done;
-    bg_submit(s->front->options.workers, BG_FREE, &o->job);
+    bg_submit(s->front->options.workers, BG_OPEN, &o->job);
     return KAFKA_RETRY;
 }
 

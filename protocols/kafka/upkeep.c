@@ -167,5 +167,5 @@ void kafka_upkeep_tick(struct worker *w, struct io_timer *t)
         return;
     f->upkeep_running = true;
     f->upkeep_job = (struct bg_job){.reply_to = w, .run = upkeep_run, .done = upkeep_done};
-    bg_submit(f->options.workers, BG_FREE, &f->upkeep_job);
+    bg_submit(f->options.workers, BG_UPKEEP, &f->upkeep_job);
 }

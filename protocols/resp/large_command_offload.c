@@ -248,7 +248,7 @@ static void resubmit(struct worker *w, struct partition_park *park)
     struct offload *a = CONTAINER_OF(park, struct offload, park);
 
     (void)w;
-    bg_submit(a->w->front->o.workers, BG_FREE, &a->job);
+    bg_submit(a->w->front->o.workers, BG_COMMAND, &a->job);
 }
 
 static void poll_pause(struct worker *w, struct io_timer *t)
@@ -366,7 +366,7 @@ static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slo
     x->s->offload = a;
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
-    bg_submit(x->w->front->o.workers, BG_FREE, &a->job);
+    bg_submit(x->w->front->o.workers, BG_COMMAND, &a->job);
 }
 
 void offload_start(struct exec *x)

@@ -183,5 +183,5 @@ void change_start(struct exec *x, struct change *c)
         return;
     }
     c->job = (struct bg_job){.reply_to = x->w->worker, .run = derive, .done = derived};
-    bg_submit(x->w->front->o.workers, BG_FREE, &c->job);
+    bg_submit(x->w->front->o.workers, BG_LOGIN, &c->job);
 }

@@ -11,11 +11,7 @@ struct workers;
 /* A background job that is blocked does not count against the threads of its class. Calls come in pairs;
  * they do nothing on other threads. */
 void bg_set_blocked(bool blocked);
-/* Like bg_submit with BG_FREE, but on separate threads: the job runs even if a stalled disk blocks all others. */
-void bg_submit_urgent(struct workers *ws, struct bg_job *job);
-/* The same for the queries of clients, which must not delay the node's own jobs. */
-void bg_submit_query(struct workers *ws, struct bg_job *job);
-/* Moves a job that has not started to a further set of threads, where it cannot block the urgent jobs. */
+/* Moves a job that has not started to BG_EXPEDITED. */
 void bg_expedite(struct workers *ws, struct bg_job *job);
 
 /* Makes `w` the calling thread's worker. The caller ensures that only one thread at a time acts as it. */

@@ -1,6 +1,6 @@
 noinst_LIBRARIES += libio.a
 libio_a_SOURCES = \
-	%D%/bg.c %D%/blocking.h %D%/conn.c %D%/conn.h %D%/connect.c %D%/connect.h %D%/conn_unbuffered.c %D%/conn_unbuffered.h %D%/internal.h %D%/listener.c %D%/listener.h %D%/runtime_limits.h %D%/output.c %D%/connection_limit.h \
+	%D%/bg.c %D%/bg_classes.def %D%/blocking.h %D%/conn.c %D%/conn.h %D%/connect.c %D%/connect.h %D%/conn_unbuffered.c %D%/conn_unbuffered.h %D%/internal.h %D%/listener.c %D%/listener.h %D%/runtime_limits.h %D%/output.c %D%/connection_limit.h \
 	%D%/conn_relay.c %D%/conn_relay.h %D%/inline_mail.c %D%/inline_mail.h %D%/sleep_before_poll.c %D%/protocol_mismatch.c %D%/protocol_mismatch.h \
 	%D%/tls.c %D%/tls.h %D%/tls_handshake.c %D%/tls_private.h %D%/tls_read_write.c \
 	%D%/resolver.c %D%/resolver.h %D%/worker.c %D%/worker.h

@@ -143,11 +143,16 @@ struct bg_job {
     void (*done)(struct bg_job *job);
 };
 enum bg_class {
-    BG_DISK, /* cold reads, prefault, unlink: nice 10, takes no partition lock */
-    BG_FREE, /* freeing large things, snapshots, recovery: normal priority, may take partition locks */
+#define X(name, priority, threads) BG_##name,
+#include "io/bg_classes.def"
+#undef X
+    BG_CLASSES
 };
-/* Any thread. */
+/* Any thread. A job waits only for jobs of its own class. */
 void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job);
+/* The same for a client that can have many jobs waiting. `flow` is a hash of its identity, and the flows of a
+ * class take turns. */
+void bg_submit_in_flow(struct workers *ws, enum bg_class klass, uint64_t flow, struct bg_job *job);
 /* Behind workers_stop: waits for the jobs that other threads have submitted since. */
 void bg_await(struct workers *ws);
 

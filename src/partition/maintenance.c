@@ -137,7 +137,7 @@ void maintenance_enter(struct partition *p, bool waits, struct partition_guard *
     c = mem_alloc(sizeof(*c));
     *c = (struct catch_up_job){.job.run = run_catch_up, .ps = p->ps};
     partitions_job_begin(p->ps);
-    bg_submit(p->ps->o.workers, BG_FREE, &c->job);
+    bg_submit(p->ps->o.workers, BG_UPKEEP, &c->job);
 }
 
 void maintenance_due(struct partitions *ps, int64_t at_ms)

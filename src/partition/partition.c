@@ -724,7 +724,7 @@ void partition_rebuild(struct partition *p, int err)
     r->p = p;
     r->job.run = run_rebuild;
     partitions_job_begin(p->ps);
-    bg_submit(p->ps->o.workers, BG_FREE, &r->job);
+    bg_submit(p->ps->o.workers, BG_RECOVERY, &r->job);
 }
 
 int partitions_reload(struct partitions *ps) NO_THREAD_SAFETY_ANALYSIS /* partition_unlock gives it back */

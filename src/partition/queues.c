@@ -41,7 +41,7 @@ static void background(void *arg, struct queue_job *job)
     b->job = job;
     b->queues = pq;
     atomic_fetch_add(&pq->busy, 1);
-    bg_submit(pq->workers, BG_FREE, &b->bg);
+    bg_submit(pq->workers, BG_QUEUE, &b->bg);
 }
 
 static void ended(void *arg, uint64_t queue_id, enum queue_end reason)

@@ -48,7 +48,7 @@ static void start_phase(struct recovery *r)
 
         s->r = r;
         s->job.run = run_phase;
-        bg_submit(ws, BG_FREE, &s->job);
+        bg_submit(ws, BG_RECOVERY, &s->job);
     }
 }
 

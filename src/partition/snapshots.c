@@ -467,7 +467,7 @@ static void submit(struct partitions *ps, struct snapshot_request request)
     }
     mutex_unlock(&ps->mutex);
     if (s != NULL)
-        bg_submit(ps->o.workers, BG_FREE, &s->job);
+        bg_submit(ps->o.workers, BG_SNAPSHOT, &s->job);
 }
 
 void partitions_snapshot(struct partitions *ps, uint32_t index, void (*done)(void *arg, int err), void *arg)

@@ -57,7 +57,7 @@ void no_effect_watch_poll(struct no_effect_watch *watch)
     watch->version = version;
     __atomic_store_n(&watch->next_us, UINT64_MAX, __ATOMIC_RELAXED);
     watch->job = (struct bg_job){.run = scan};
-    bg_submit(s->workers, BG_FREE, &watch->job);
+    bg_submit(s->workers, BG_UPKEEP, &watch->job);
 }
 
 struct no_effect_watch *no_effect_watch_new(struct server *s)

@@ -89,5 +89,5 @@ void hidden_databases_warn(struct server *s)
         return;
     j = mem_alloc(sizeof(*j));
     *j = (struct warn_job){.job.run = run_warn, .server = s};
-    bg_submit(s->workers, BG_FREE, &j->job);
+    bg_submit(s->workers, BG_UPKEEP, &j->job);
 }

@@ -106,5 +106,5 @@ void server_leads(struct server *s, uint32_t partition)
     o->job.run = run_opening;
     o->server = s;
     o->partition = partition;
-    bg_submit(s->workers, BG_FREE, &o->job);
+    bg_submit(s->workers, BG_OPEN, &o->job);
 }

@@ -88,7 +88,7 @@ void server_forget_stream_groups(struct server *s, const struct topology_change 
     j = mem_alloc(sizeof(*j));
     *j = (struct forget_job){.job.run = run_forget, .partition = p, .topic_id = deleted->id};
     buf_put_slice(&j->name, deleted->name);
-    bg_submit(s->workers, BG_FREE, &j->job);
+    bg_submit(s->workers, BG_UPKEEP, &j->job);
 }
 
 /* ---- topics create NAME [--partitions N] [--redis-stream] ---- */

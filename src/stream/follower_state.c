@@ -77,7 +77,7 @@ void stream_follow(struct stream_table *t, const struct stream_place *place)
     }
     mutex_unlock(&o->mu);
     if (start)
-        bg_submit(o->workers, BG_FREE, &o->job);
+        bg_submit(o->workers, BG_OPEN, &o->job);
 }
 
 /* ---- applying batches ---- */
@@ -106,7 +106,7 @@ static void catch_up_later(struct stream *s)
     c->job.run = run_catch_up;
     c->stream = s;
     stream_ref(s);
-    bg_submit(stream_table_opener(s->table)->workers, BG_FREE, &c->job);
+    bg_submit(stream_table_opener(s->table)->workers, BG_REPLICATE, &c->job);
 }
 
 /* Returns whether the state now covers the whole log. */

@@ -107,7 +107,7 @@ def measure(members: list[Node], load: str, idle: list[Times], args: argparse.Na
         result = {} if args.no_perf else {"locks": lock_share(members)}
     nodes = [shares(b, i, args.workers) for b, i in zip(busy, idle)]
     result["busiest"], busiest = max(max(node) for node in nodes)
-    result["unsharded"] = max(sum(s for s, name in node if name not in ("worker", "data", "bg-free")) for node in nodes)
+    result["unsharded"] = max(sum(s for s, name in node if name not in ("worker", "data", "bg")) for node in nodes)
     mean: dict[str, float] = collections.defaultdict(float)
     for node in nodes:
         for share, name in node:

@@ -211,7 +211,7 @@ static void on_append(struct stream_job *j)
     j->committing = waits;
     log_commit_init(&j->commit, j->aw->worker, committed);
     if (j->in.len >= AMQP_LONG_BODY) {
-        in_background(j, BG_FREE, append_run, append_done);
+        in_background(j, BG_MESSAGE, append_run, append_done);
         return;
     }
     append_run(&j->bg);
@@ -359,7 +359,7 @@ static void run(struct worker *w, struct mail *m)
     if (err != 0)
         answer(j, err);
     else if (j->stream == NULL)
-        in_background(j, BG_FREE, open_run, open_done);
+        in_background(j, BG_OPEN, open_run, open_done);
     else if (j->type == BUS_STREAM_APPEND)
         on_append(j);
     else if (j->type == BUS_STREAM_READ)

@@ -170,7 +170,7 @@ static void tick(struct worker *w, struct io_timer *t)
         return;
     k->running = true;
     k->job = (struct bg_job){.reply_to = w, .run = retain_run, .done = retain_done};
-    bg_submit(o->workers, BG_FREE, &k->job);
+    bg_submit(o->workers, BG_UPKEEP, &k->job);
 }
 
 /* ---- start and stop ---- */

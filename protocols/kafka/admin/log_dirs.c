@@ -141,6 +141,6 @@ int kafka_handle_describe_log_dirs(struct kafka_session *s, struct kafka_request
     d->refusal = kafka_cluster_refusal(s, MAY_DESCRIBE);
     kafka_async_begin(&d->async, s, rq, true);
     d->job = (struct bg_job){.reply_to = s->conn->worker, .run = measure, .done = answer};
-    bg_submit(s->front->options.workers, BG_FREE, &d->job);
+    bg_submit(s->front->options.workers, BG_LOOKUP, &d->job);
     return KAFKA_WAIT;
 }

@@ -76,7 +76,7 @@ void rpc_open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t
     o->streams = f->options.streams;
     o->place = kafka_stream_place(f, t->id, slice_str(o->topic), index, topo_topic_segment_bytes(t));
     o->job.run = opening_run;
-    bg_submit(f->options.workers, BG_FREE, &o->job);
+    bg_submit(f->options.workers, BG_OPEN, &o->job);
 }
 
 static int write_marker(struct kafka_front *f, struct partition *p, const struct rpc_args *order, bool open,

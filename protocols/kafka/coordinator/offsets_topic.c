@@ -335,7 +335,7 @@ void kafka_offsets_topic_tick(struct kafka_front *f, struct worker *w)
         return;
     t->running = true;
     t->job = (struct bg_job){.reply_to = w, .run = job_run, .done = job_done};
-    bg_submit(f->options.workers, BG_FREE, &t->job);
+    bg_submit(f->options.workers, BG_UPKEEP, &t->job);
 }
 
 void kafka_offsets_topic_init(struct kafka_front *f)

@@ -267,7 +267,7 @@ static void debug_reload(struct exec *x, bool save)
     if (save)
         saves_start(x->w->front->saves, SAVE_SNAPSHOT, reload_now, r);
     else
-        bg_submit(x->w->front->o.workers, BG_FREE, &r->job);
+        bg_submit(x->w->front->o.workers, BG_COMMAND, &r->job);
 }
 
 /* The keyspace is always rebuilt from scratch. With NOFLUSH, Redis loads over the existing data and fails on

@@ -448,7 +448,7 @@ static void done(struct bg_job *job)
 
     if (s != NULL && j->err == 0 && !j->ended) {
         send_keepalive(j);
-        bg_submit(j->w->front->o.workers, BG_FREE, &j->job);
+        bg_submit(j->w->front->o.workers, BG_SNAPSHOT, &j->job);
         return;
     }
     if (s != NULL) {
@@ -531,7 +531,7 @@ void cmd_sync(struct exec *x)
     x->s->sync = j;
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
-    bg_submit(x->w->front->o.workers, BG_FREE, &j->job);
+    bg_submit(x->w->front->o.workers, BG_SNAPSHOT, &j->job);
 }
 
 /* Options that redis-cli and replicas send before SYNC. Two are extensions. `rdb-only keys` omits functions,

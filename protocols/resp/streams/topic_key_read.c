@@ -93,7 +93,7 @@ bool topic_use_open(struct exec *x, struct topic_use *u)
                               .partition = home,
                               .epoch = partition_epoch(partitions_get(f->o.partitions, home)),
                               .segment_bytes = topo_topic_segment_bytes(t)};
-    return park_for(x, j, BG_FREE, open_run);
+    return park_for(x, j, BG_OPEN, open_run);
 }
 
 bool topic_use_fetch(struct exec *x, struct topic_use *u, const struct entries_query *w)

@@ -98,7 +98,7 @@ static void sync_and_answer(struct link_query *q)
         return;
     }
     n->sync = (struct bg_job){.run = sync_logs, .done = logs_synced, .reply_to = n->links->worker};
-    bg_submit(n->links->server->workers, BG_DISK, &n->sync);
+    bg_submit(n->links->server->workers, BG_TRANSFER, &n->sync);
 }
 
 static void handle_query(void *links, const struct bus_peer *from, struct bus_request *req,

@@ -219,7 +219,7 @@ static void start_load(struct tiering *t, const struct entry *wanted, const stru
     t->cache_count++;
     t->loading++;
     engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, (int64_t)cost);
-    bg_submit(t->server->workers, BG_FREE, &l->job);
+    bg_submit(t->server->workers, BG_DOWNLOAD, &l->job);
 }
 
 struct cached *cache_get(struct tiering *t, const struct tiered *p, const struct tier_object *o,

@@ -302,7 +302,7 @@ static void read_window(struct pump *p)
     p->window.head.primary = partitions_in_primary_mode(all->server->partitions);
     log_commit_init(&p->commit, all->worker, secured);
     p->job = (struct bg_job){.reply_to = all->worker, .run = read_run, .done = read_done};
-    bg_submit(all->server->workers, p->stream == NULL ? BG_FREE : BG_DISK, &p->job);
+    bg_submit(all->server->workers, p->stream == NULL ? BG_OPEN : BG_DISK, &p->job);
 }
 
 /* ---- 1. begin ---- */

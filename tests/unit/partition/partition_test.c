@@ -375,7 +375,7 @@ Test(set, no_round_takes_its_positions_before_recovery_has_judged)
     r.po.workers = r.ws;
     cr_assert_eq(partitions_new(&r.po, &r.ps), 0);
     for (unsigned i = 0; i < r.worker_count; i++)
-        bg_submit(r.ws, BG_FREE, &holders[i]);
+        bg_submit(r.ws, BG_RECOVERY, &holders[i]);
     partitions_recover(r.ps, NULL, NULL, NULL);
     cr_assert_eq(pthread_create(&thread, NULL, sync_once, &s), 0);
     usleep(100000);

@@ -48,7 +48,7 @@ static void wait_flag(const bool *flag)
 Test(snapshot, a_walk_over_memory_that_was_taken_back_begins_again, .timeout = 60)
 {
     enum { KEYS = 50000 };
-    struct held_job held = {.job.run = hold_thread};
+    struct held_job held[2] = {{.job.run = hold_thread}, {.job.run = hold_thread}};
     struct waited w = {0, false};
     struct partition_info info;
     struct partition_guard g;
@@ -65,8 +65,10 @@ Test(snapshot, a_walk_over_memory_that_was_taken_back_begins_again, .timeout = 6
         kv_string_set(&g.kv, slice_str(k), slice_str("v"), 0);
     }
     cr_assert_eq(partition_leave(&g), 0);
-    bg_submit(r.ws, BG_FREE, &held.job);
-    wait_flag(&held.begun);
+    for (int i = 0; i < 2; i++) {
+        bg_submit(r.ws, BG_RECOVERY, &held[i].job);
+        wait_flag(&held[i].begun);
+    }
     partitions_snapshot(r.ps, 0, snapshot_done, &w);
     for (bool walking = false; !walking;) {
         g = entered(&r, 0);
@@ -84,9 +86,11 @@ Test(snapshot, a_walk_over_memory_that_was_taken_back_begins_again, .timeout = 6
     }
     usleep(200000); /* a walk that goes on is through by then */
     cr_assert_not(__atomic_load_n(&w.done, __ATOMIC_ACQUIRE));
-    __atomic_store_n(&held.go, true, __ATOMIC_RELEASE);
+    for (int i = 0; i < 2; i++) {
+        __atomic_store_n(&held[i].go, true, __ATOMIC_RELEASE);
+        wait_flag(&held[i].done);
+    }
     wait_flag(&w.done);
-    wait_flag(&held.done);
     cr_assert_eq(w.err, 0);
     rig_close(&r);
     r.so.failpoint = NULL;
@@ -111,7 +115,7 @@ Test(partition, nobody_writes_by_memory_that_was_taken_back, .timeout = 60)
     rig_open(&r);
     cr_assert_eq(rig_set(&r, "k", "kept"), 0);
     for (int i = 0; i < 2; i++) {
-        bg_submit(r.ws, BG_FREE, &held[i].job);
+        bg_submit(r.ws, BG_RECOVERY, &held[i].job);
         wait_flag(&held[i].begun);
     }
     cr_assert_eq(rig_set(&r, "k", "never"), ERR_NOSPACE);

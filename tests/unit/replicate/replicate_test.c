@@ -622,7 +622,7 @@ Test(replicate, a_handover_does_not_wait_for_other_background_jobs)
     __atomic_store_n(&disk_stalls, true, __ATOMIC_SEQ_CST);
     for (size_t i = 0; i < ARRAY_LEN(jobs); i++) {
         jobs[i].run = wait_for_disk;
-        bg_submit(s.node[from].ws, BG_FREE, &jobs[i]);
+        bg_submit(s.node[from].ws, BG_REPLICATE, &jobs[i]);
     }
     replication_hand_over(s.node[from].r, 0, to);
     cr_expect(SIM_WAIT(leader_of("k") == to));

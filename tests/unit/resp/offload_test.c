@@ -38,7 +38,7 @@ static void take_threads(const struct rig *r, struct bg_job jobs[THREADS])
     all_ran = may_end = false;
     for (int i = 0; i < THREADS; i++) {
         jobs[i] = (struct bg_job){.run = meet};
-        bg_submit(r->po.workers, BG_FREE, &jobs[i]);
+        bg_submit(r->po.workers, BG_COMMAND, &jobs[i]);
     }
     for (int us = 0; us < PATIENCE_US && !all_ran; us += 100)
         usleep(100);
