@@ -233,10 +233,8 @@ int log_roll(struct log *l)
 
 static int write_failed(struct log *l, struct segfile *f, struct hot *h, uint64_t pos, size_t len, int err)
 {
-    if (err == ERR_NOSPACE) {
-        ASTOREX(&l->store->may_grow, false);
+    if (err == ERR_NOSPACE)
         DIAG_EVERY(DIAG_WARN, "no space left for the log", "log=\"%s\"", l->dir);
-    }
     if (h == NULL) {
         l->reserved = 0;
         if (ftruncate(f->fd, (off_t)pos) == 0)
@@ -304,12 +302,7 @@ static int write_file(struct log *l, const uint8_t *data, size_t len)
             l->written_back = to;
         }
     }
-    if (err == 0 && l->store->opt.disk_reserve_bytes != 0 &&
-        __atomic_add_fetch(&l->store->unchecked_bytes, len, __ATOMIC_RELAXED) > l->store->opt.disk_reserve_bytes / 16) {
-        /* A second is long for a fast writer: the free space is looked at again after a part of the reserve, too. */
-        ASTOREX(&l->store->unchecked_bytes, 0);
-        store_refresh_disk(l->store);
-    }
+    store_note_written(l->store, len, err);
     segfile_unref(f);
     return err;
 }
@@ -354,7 +347,7 @@ static int make_room(struct log *l, size_t len, int64_t count)
     }
     if (seg == NULL)
         return log_first_segment(l);
-    if (l->pos != 0 && (l->pos + len > ALOADX(&l->segment_bytes) || l->end - seg->base + count > INT32_MAX))
+    if (l->pos != 0 && (l->pos + ALOADX(&seg->body_weight) + len > ALOADX(&l->segment_bytes) || l->end - seg->base + count > INT32_MAX))
         return log_roll(l);
     return 0;
 }
@@ -443,9 +436,10 @@ static void index_run(struct log *l, const uint8_t *data, size_t len)
     }
 }
 
-/* `replica`: the batches keep their offsets and their epoch, which is `epoch` in all of them. */
+/* `replica`: the batches keep their offsets and their epoch, which is `epoch` in all of them. `holds` (may be
+ * NULL) is taken on success. */
 static inline __attribute__((always_inline)) int append_bytes(struct log *l, uint8_t *data, size_t len, int64_t count, int64_t max_ts, bool replica,
-                                                              int32_t epoch, int64_t *ret_base)
+                                                              int32_t epoch, struct body_holds *holds, int64_t *ret_base)
 {
     struct hot *h;
     bool slow = false;
@@ -464,7 +458,7 @@ static inline __attribute__((always_inline)) int append_bytes(struct log *l, uin
     h = l->hot;
     if (h != NULL && GM_UNLIKELY(l->end - h->file->base + count > INT32_MAX))
         h = NULL; /* fillers: make_room sees to it that a segment's offsets fit its index */
-    if (GM_LIKELY(h != NULL && len < SMALL_APPEND) && l->pos + len <= ALOADX(&l->segment_bytes) && !l->store->fp_any &&
+    if (GM_LIKELY(h != NULL && len < SMALL_APPEND && holds == NULL) && l->pos + len <= ALOADX(&l->segment_bytes) && !l->store->fp_any &&
         (GM_LIKELY(l->pos + len <= ALOAD(&h->zeroed)) || extend_here(l, h, len))) {
         if (replica) {
             log_copy_run(h->file->map + l->pos, data, len);
@@ -490,8 +484,10 @@ static inline __attribute__((always_inline)) int append_bytes(struct log *l, uin
             if (err != 0)
                 goto out;
             segment_sum_written(l, data, len);
-            slow = len < SMALL_APPEND;
+            slow = len < SMALL_APPEND && holds == NULL;
         }
+        if (GM_UNLIKELY(holds != NULL))
+            body_holds_attach(l, holds);
     }
     *ret_base = l->end;
     if (GM_UNLIKELY(epoch != l->last_epoch))
@@ -523,11 +519,30 @@ out:
 
 /* ---- the interface ----------------------------------------------------------------------------------------------------------- */
 
+static bool has_body_refs(const struct log *l, uint16_t attributes)
+{
+    return GM_UNLIKELY(attributes & BATCH_ATTR_BODY_REFS) && l->kind == LOG_QUEUE;
+}
+
+static int append_with_bodies(struct log *l, uint8_t *data, size_t len, int64_t count, int64_t max_ts, bool replica, int32_t epoch, int64_t *ret_base)
+{
+    struct body_holds *holds = NULL;
+    int err = body_holds_collect(l->store, slice_of(data, len), replica ? -1 : log_end(l), true, &holds);
+
+    if (err == 0)
+        err = append_bytes(l, data, len, count, max_ts, replica, epoch, holds, ret_base);
+    if (err != 0)
+        body_holds_free(holds);
+    return err;
+}
+
 int log_append(struct log *l, struct batch_builder *b, int64_t *ret_base)
 {
     struct slice s = batch_finish(b);
 
-    return append_bytes(l, (uint8_t *)s.data, s.len, b->count, b->max_timestamp, false, 0, ret_base);
+    if (has_body_refs(l, b->attributes))
+        return append_with_bodies(l, (uint8_t *)s.data, s.len, b->count, b->max_timestamp, false, 0, ret_base);
+    return append_bytes(l, (uint8_t *)s.data, s.len, b->count, b->max_timestamp, false, 0, NULL, ret_base);
 }
 
 /* Several batches in one piece get their offsets first; the end cannot move in between, appends are serialised by the owner. */
@@ -552,7 +567,7 @@ int log_append_encoded(struct log *l, uint8_t *data, size_t len, int64_t *ret_ba
     }
     if (at == 0)
         return ERR_MALFORMED;
-    return append_bytes(l, data, len, next - first, max_ts, false, 0, ret_base);
+    return append_bytes(l, data, len, next - first, max_ts, false, 0, NULL, ret_base);
 }
 
 /* ---- as a leader has them ------------------------------------------------------------------------------------------------------- */
@@ -696,7 +711,10 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
             attributes |= h.attributes;
         }
         /* The bytes are only read: they have their offsets. */
-        err = append_bytes(l, (uint8_t *)data + at, n, next - l->end, max_ts, true, first.leader_epoch, &base);
+        if (has_body_refs(l, attributes))
+            err = append_with_bodies(l, (uint8_t *)data + at, n, next - l->end, max_ts, true, first.leader_epoch, &base);
+        else
+            err = append_bytes(l, (uint8_t *)data + at, n, next - l->end, max_ts, true, first.leader_epoch, NULL, &base);
     }
     if (attributes & BATCH_ATTR_TRANSACTIONAL)
         __atomic_fetch_add(&l->txn_news, 1, __ATOMIC_SEQ_CST);
@@ -705,7 +723,7 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
 }
 
 /* Its bytes are summed and written: what is left costs the same whatever its size. */
-int log_append_file(struct log *l, const struct batch_header *h, const char *file, int fd)
+int log_append_file(struct log *l, const struct batch_header *h, const char *file, int fd, struct body_holds *holds)
 {
     int err = log_touch(l);
 
@@ -723,6 +741,8 @@ int log_append_file(struct log *l, const struct batch_header *h, const char *fil
     err = begin_segment(l, h->base_offset, file, fd);
     if (err == 0) {
         l->written_back = h->length;
+        if (holds != NULL)
+            body_holds_attach(l, holds);
         if (h->leader_epoch != l->last_epoch)
             new_epoch(l, h->leader_epoch);
         publish(l, h->length, (int64_t)h->last_offset_delta + 1, h->max_timestamp);

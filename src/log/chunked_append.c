@@ -136,15 +136,43 @@ int log_arrival_write(struct log_arrival *a, const uint8_t *data, size_t len)
     return 0;
 }
 
+int log_arrival_body_refs(const struct log_arrival *a, struct buf *out)
+{
+    int err;
+
+    CHECK(a->pos == a->h.length && a->fd >= 0);
+    if (a->log->kind != LOG_QUEUE || !(a->h.attributes & BATCH_ATTR_BODY_REFS))
+        return 0;
+    err = file_pread_all(a->fd, buf_reserve(out, a->h.length), a->h.length, 0);
+    if (err == 0)
+        buf_advance(out, a->h.length);
+    return err;
+}
+
+static int hold_bodies(const struct log_arrival *a, struct body_holds **ret)
+{
+    struct buf batch = {0};
+    int err = log_arrival_body_refs(a, &batch);
+
+    if (err == 0)
+        err = body_holds_collect(a->log->store, buf_slice(&batch), -1, true, ret);
+    buf_fini(&batch);
+    return err;
+}
+
 int log_arrival_append(struct log_arrival *a, int64_t *ret_end)
 {
-    int fd = a->fd, err;
+    struct body_holds *holds = NULL;
+    int err = hold_bodies(a, &holds);
 
-    CHECK(a->pos == a->h.length && fd >= 0);
-    a->fd = -1;
-    err = log_append_file(a->log, &a->h, a->file, fd);
+    if (err == 0) {
+        err = log_append_file(a->log, &a->h, a->file, a->fd, holds);
+        a->fd = -1;
+    }
     if (err == 0)
         a->file[0] = '\0';
+    else
+        body_holds_free(holds);
     if (a->h.attributes & BATCH_ATTR_TRANSACTIONAL)
         __atomic_fetch_add(&a->log->txn_news, 1, __ATOMIC_SEQ_CST);
     *ret_end = log_end(a->log);

@@ -191,6 +191,8 @@ int swap_put(struct pass *p, struct swap *w, const struct batch_header *h, const
         w->indexed = w->seg.bytes;
     }
     buf_put(&w->waiting, data, h->length);
+    if (p->log->kind == LOG_QUEUE)
+        (void)body_holds_collect(p->log->store, slice_of(data, h->length), -1, false, &w->seg.bodies);
     w->seg.bytes += h->length;
     w->seg.next = batch_next(h);
     w->seg.max_ts = MAX_OF(w->seg.max_ts, h->max_timestamp);
@@ -204,6 +206,7 @@ void swap_fini(struct pass *p, struct swap *w)
         (void)remove_name(p->dirfd, name_of(w->seg.base, "clean").text);
     }
     mem_free(w->seg.index);
+    body_holds_free(w->seg.bodies);
     buf_fini(&w->waiting);
 }
 
@@ -265,17 +268,21 @@ static void exchange(struct log *l, struct swap *w, uint32_t count, struct segfi
         if (old->file != NULL)
             segfile_lru_remove(old->file);
         mem_free(old->index);
+        body_holds_trim(l, old, INT64_MAX, INT64_MAX);
     }
     memmove(seg_at(l, i + 1), seg_at(l, i + count), (l->seg_count - i - count) * sizeof(struct segment));
     l->seg_count -= count - 1;
     __atomic_add_fetch(&l->sealed_bytes, w->seg.bytes, __ATOMIC_RELAXED);
     log_usage_update(l);
+    w->seg.body_weight = body_holds_weight(w->seg.bodies);
+    __atomic_add_fetch(&l->body_weight, w->seg.body_weight, __ATOMIC_RELAXED);
     *seg_at(l, i) = w->seg;
     seg_at(l, i)->flags |= SEG_GOING;
     seg_at(l, i)->file = f; /* the caller's reference keeps it open until the rename */
     segfile_ref(f);
     segfile_lru_add(f);
     w->seg.index = NULL;
+    w->seg.bodies = NULL;
     log_list_unlock(l);
 }
 

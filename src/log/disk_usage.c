@@ -1,6 +1,7 @@
 /* Reports the disk space of logs to their engines' budgets (base/engine_budget.h). */
 #include <stdlib.h>
 
+#include "base/err.h"
 #include "log/owner.h"
 #include "log/partition_usage.h"
 #include "log/private.h"
@@ -41,6 +42,19 @@ void log_usage_hold(const struct log *l, struct job *unlink, uint64_t bytes)
     unlink->engine = engines[l->kind];
     unlink->usage = bytes;
     engine_usage_add(unlink->engine, ENGINE_DISK, (int64_t)bytes);
+}
+
+/* A second is long for a fast writer, so the free space is also read after a part of the reserve. */
+void store_note_written(struct log_store *s, size_t bytes, int err)
+{
+    uint64_t reserve = s->opt.disk_reserve_bytes;
+
+    if (err == ERR_NOSPACE)
+        ASTOREX(&s->may_grow, false);
+    if (err != 0 || reserve == 0 || __atomic_add_fetch(&s->unchecked_bytes, bytes, __ATOMIC_RELAXED) <= reserve / 16)
+        return;
+    ASTOREX(&s->unchecked_bytes, 0);
+    store_refresh_disk(s);
 }
 
 void store_note_capacity(struct log_store *s)

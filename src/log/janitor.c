@@ -346,6 +346,7 @@ void *store_janitor_main(void *arg)
         if (!s->stopping && clock_mono_us() >= deleted_files.due_us) {
             mutex_unlock(&s->mutex);
             deleted_files_check(&deleted_files, s);
+            shared_bodies_tick(s);
             if (journal_erase_is_due(s))
                 journal_erase(s);
             mutex_lock(&s->mutex);

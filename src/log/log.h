@@ -181,7 +181,7 @@ void log_delete(struct log *l);
 int64_t log_start(const struct log *l);   /* first offset that can be read */
 int64_t log_end(const struct log *l);     /* next offset; everything below is readable */
 int64_t log_durable(const struct log *l); /* everything below survives power loss */
-uint64_t log_bytes(const struct log *l);  /* of all segments */
+uint64_t log_bytes(const struct log *l);  /* of all segments, with the weight of their shared bodies (body_ref.h) */
 int32_t log_epoch(const struct log *l);   /* leader epoch stamped into appends */
 void log_set_epoch(struct log *l, int32_t epoch);
 void log_raise_epoch(struct log *l, int32_t epoch); /* the same, unless it has a later one */
@@ -212,7 +212,7 @@ int log_truncate(struct log *l, int64_t end);
 /* Segments as the owner of a queue log sees them (rule 7): base offset, next base, bytes; oldest first. The active one is last. */
 struct log_segment_info {
     int64_t base, next;
-    uint64_t bytes;
+    uint64_t bytes; /* as in log_bytes */
     int64_t max_timestamp;
     bool active;
 };
@@ -234,6 +234,7 @@ struct log_span {
     int64_t empty_to;    /* where the first batch ends if it has no records (topic_compaction.h); else 0 */
     bool warm;           /* private */
     void *ref;           /* private */
+    struct shared_body *body; /* held; not NULL: the span is this body instead of batches (shared_body.h) */
 };
 /* Where a batch begins: found again without index or walk, whatever the log holds. A wrong or stale place costs the lookup it would have saved. */
 struct log_place {

@@ -8,6 +8,8 @@ liblog_a_SOURCES = \
 # What a program links behind liblog.a.
 LOG_LIBS = $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS)
 liblog_a_SOURCES += %D%/page_file.c %D%/pager.c %D%/pager.h %D%/pager_private.h
+liblog_a_SOURCES += %D%/body_holds.c %D%/body_ref.c %D%/body_ref.h
+liblog_a_SOURCES += %D%/shared_body.c %D%/shared_body.h %D%/shared_body_file.c %D%/shared_body_private.h
 liblog_a_SOURCES += %D%/pop_outcomes.c %D%/pop_outcomes.h
 liblog_a_SOURCES += %D%/delete_replica.h
 liblog_a_SOURCES += %D%/ledger_witness.c %D%/ledger_witness.h

@@ -23,6 +23,7 @@
 #include "log/ledger_witness.h"
 #include "log/log.h"
 #include "log/ref.h"
+#include "log/shared_body_private.h"
 
 #define SMALL_APPEND (2u * 1024)      /* from here on always pwrite (P11) */
 #define HOT_APPENDS 64                /* small appends within a second, and between two whole-file syncs, make a log hot */
@@ -94,6 +95,8 @@ struct segment {
     uint32_t erased;         /* queue_compaction.c: so many of its records are known to be settled and to hold no message */
     struct segfile *file;    /* counted; NULL: not open */
     struct log_index *index; /* owned; may be NULL */
+    struct body_holds *bodies; /* owned; NULL: none */
+    uint64_t body_weight;      /* atomic: of those */
 };
 
 /* ---- hot logs --------------------------------------------------------------------------------------------------- */
@@ -138,6 +141,7 @@ struct log {
     bool memory;
     uint8_t dirty; /* atomic: enum log_dirty */
     bool created, checked;
+    bool has_body_holds; /* shared_bodies_count_refs has read it */
     bool epochs_told; /* recovery's: the ledger has the epochs of all below its mark */
     bool replicated; /* atomic */
     bool deleted; /* atomic */
@@ -166,6 +170,7 @@ struct log {
     int64_t start;   /* atomic */
     int64_t durable; /* atomic */
     uint64_t sealed_bytes; /* atomic */
+    uint64_t body_weight;  /* atomic: of all segments */
     uint64_t appended;     /* atomic: bytes ever, for statistics */
 
     /* under the stripe */
@@ -332,6 +337,7 @@ struct log_store {
     struct ledger_witness witness;
     uint64_t ledger_torn; /* so many bytes from the write position on may not be zeros: a write failed */
     struct journal journal;
+    struct shared_bodies bodies;
 
     struct commit_queue *queues;
     unsigned queue_count;
@@ -419,6 +425,7 @@ void janitor_spare(struct log_store *s, const char *path);
 bool unlinks_take(struct log *l, int64_t from, struct list *ret);
 int unlinks_end(struct log_store *s, struct list *jobs, int err); /* now, unless `err`, which is returned; ERR_IO: one stays */
 void store_refresh_disk(struct log_store *s);
+void store_note_written(struct log_store *s, size_t bytes, int err); /* keeps the free space current */
 int store_mark_incomplete(struct log_store *s); /* durably; during log_store_open */
 void *store_janitor_main(void *arg);
 void *store_scrub_main(void *arg);
@@ -494,8 +501,8 @@ void log_list_sealed(struct log *l, int64_t base);
 void log_mark_dirty(struct log *l);
 /* A segment's file, or its index, goes when a round has told the ledger what is pending now. */
 void log_unlink_later(struct log *l, int64_t base, const char *suffix); /* retain.c */
-/* A whole batch of a leader in a file of this data directory: the file becomes a segment. By the owner; fd is taken, the file only with 0. */
-int log_append_file(struct log *l, const struct batch_header *h, const char *file, int fd);
+/* A whole batch of a leader in a file of this data directory: the file becomes a segment. By the owner; fd is taken; the file and `holds` only with 0. */
+int log_append_file(struct log *l, const struct batch_header *h, const char *file, int fd, struct body_holds *holds);
 /* The other side: what was marked so far, each with a reference; then, of each, what is published from here on is marked again, and what was before is seen. */
 struct log *dirty_take(struct log_store *s);
 void dirty_end(struct log *l);

@@ -45,13 +45,19 @@ static int filter_batch(struct pass *p, const struct batch_header *h, const uint
     return rc;
 }
 
+static uint64_t size_of(const struct segment *seg)
+{
+    return seg->bytes + seg->body_weight;
+}
+
 static int measure(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
 {
     struct sparse_pass *s = arg;
     struct filter_result filter_result;
     int err = filter_batch(p, h, data, &filter_result);
 
-    s->needed_bytes += filter_result.action == FILTER_DROP ? 0 : p->batch.len;
+    if (filter_result.action != FILTER_DROP)
+        s->needed_bytes += p->batch.len + batches_body_weight(buf_slice(&p->batch));
     return err;
 }
 
@@ -59,7 +65,7 @@ static int measure(struct pass *p, void *arg, const struct batch_header *h, cons
  * number has fallen by a quarter. */
 static int64_t nominate(const struct sparse_pass *s, const struct segment *seg)
 {
-    struct log_segment_info info = {seg->base, seg->next, seg->bytes, seg->max_ts,
+    struct log_segment_info info = {seg->base, seg->next, size_of(seg), seg->max_ts,
                                     !(seg->flags & SEG_SEALED)};
     int64_t count;
 
@@ -75,8 +81,8 @@ static bool is_worthwhile(const struct sparse_pass *s)
     uint64_t all = 0, nominated = 0;
 
     for (uint32_t i = 0; i < s->pass.seg_count; i++) {
-        all += s->pass.segs[i].bytes;
-        nominated += nominate(s, &s->pass.segs[i]) < 0 ? 0 : s->pass.segs[i].bytes;
+        all += size_of(&s->pass.segs[i]);
+        nominated += nominate(s, &s->pass.segs[i]) < 0 ? 0 : size_of(&s->pass.segs[i]);
     }
     return nominated > all / LOG_SPARSE_SHARE;
 }
@@ -101,7 +107,7 @@ static int compact_segment(struct sparse_pass *s, const struct segment *seg, int
         return ERR_AGAIN; /* the janitor is about to checksum it */
     s->needed_bytes = 0;
     err = pass_read(p, seg, measure, s);
-    if (err == 0 && s->needed_bytes <= seg->bytes / 2) {
+    if (err == 0 && s->needed_bytes <= size_of(seg) / 2) {
         if (!(seg->flags & SEG_SEALED))
             return pass_seal(p, seg);
         err = p->dirfd < 0 ? pass_prepare(p, false) : 0;

@@ -435,6 +435,7 @@ void log_span_release(struct log_span *span)
 {
     if (span->ref != NULL)
         segfile_unref(span->ref);
+    shared_body_release(span->body);
     *span = (struct log_span){.fd = -1};
 }
 

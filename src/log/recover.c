@@ -111,6 +111,8 @@ static int scan_file(struct scan *s, struct segment *seg, int fd)
                 index_add(seg, h.base_offset, s->pos, s->max_ts);
                 last_index = s->pos;
             }
+            if (l->kind == LOG_QUEUE && (h.attributes & BATCH_ATTR_BODY_REFS) && h.base_offset >= l->mark_off)
+                body_holds_recover(l, slice_of(b.data + used, h.length));
             take_epoch(s, &h);
             s->purged |= (h.attributes & BATCH_ATTR_PURGED) != 0;
             s->expected = h.base_offset + h.last_offset_delta + 1;

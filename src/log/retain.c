@@ -131,6 +131,18 @@ void log_drop_passed(struct log *l)
     log_list_unlock(l);
 }
 
+static uint64_t active_size(const struct log *l)
+{
+    uint64_t weight = 0;
+
+    if (log_has_body_refs(l)) {
+        mutex_lock(log_stripe(l));
+        weight = l->seg_count == 0 ? 0 : seg_active(l)->body_weight;
+        mutex_unlock(log_stripe(l));
+    }
+    return ALOAD(&l->pos) + weight;
+}
+
 int log_advance_start(struct log *l, int64_t start)
 {
     int err = log_touch(l);
@@ -144,11 +156,13 @@ int log_advance_start(struct log *l, int64_t start)
     ASTORE(&l->start_round, UINT64_MAX);
     mutex_lock(log_stripe(l));
     log_move_start(l, start);
+    if (l->memory && log_has_body_refs(l)) /* no backup or recovery reads below its start */
+        body_holds_trim(l, seg_at(l, (uint32_t)MAX_OF(segment_find(l, start), 0)), start, INT64_MAX);
     mutex_unlock(log_stripe(l));
     put_start(l, l->start);
     ASTORE(&l->start_round, l->memory ? 0 : sync_round_for_all(l->store));
     hw_bound(l);
-    if (start == l->end && ALOAD(&l->pos) >= (l->memory || l->kind == LOG_QUEUE ? MEMORY_CHUNK / 2 : ROLL_EMPTY) && log_seal(l) != 0)
+    if (start == l->end && active_size(l) >= (l->memory || l->kind == LOG_QUEUE ? MEMORY_CHUNK / 2 : ROLL_EMPTY) && log_seal(l) != 0)
         DIAG_EVERY(DIAG_WARN, "an emptied segment cannot be sealed", "log=\"%s\"", l->dir);
     log_drop_passed(l);
     return 0;
@@ -209,9 +223,9 @@ size_t log_segments(const struct log *l, struct log_segment_info *ret, size_t ma
         const struct segment *seg = seg_at(l, (uint32_t)i);
 
         if (seg->flags & SEG_SEALED)
-            ret[i] = (struct log_segment_info){seg->base, seg->next, seg->bytes, seg->max_ts, false};
+            ret[i] = (struct log_segment_info){seg->base, seg->next, seg->bytes + seg->body_weight, seg->max_ts, false};
         else
-            ret[i] = (struct log_segment_info){seg->base, end, pos, max_ts, true};
+            ret[i] = (struct log_segment_info){seg->base, end, pos + seg->body_weight, max_ts, true};
     }
     mutex_unlock(log_stripe(l));
     return n;
@@ -411,6 +425,7 @@ static int cut_files(struct log *l, uint32_t i, int64_t end, uint64_t pos, int64
         l->sealed_bytes -= seg->bytes;
     seg->flags = 0;
     seg->erased = 0;
+    body_holds_trim(l, seg, INT64_MIN, end);
     seg->written = seg->written_crc = 0;
     while (seg->index != NULL && seg->index->n > 0 && seg->index->e[seg->index->n - 1].pos >= pos)
         seg->index->n--;

@@ -250,7 +250,7 @@ static int scrub_log(struct scrub *c, struct log *l)
         at = copy.flags & SEG_SEALED ? copy.next : INT64_MAX;
         err = scrub_segment(c, l, &copy);
     }
-    if (err == 0 && c->bad == bad)
+    if (err == 0 && c->bad == bad && !log_has_lost_bodies(l))
         scrub_absolve(l); /* what was bad is gone by retention, say */
     return err;
 }
@@ -282,6 +282,33 @@ static unsigned next_logs(struct log_store *s, uint64_t above, struct log *ret[L
     return n;
 }
 
+/* Holds one body at a time, because a pass may take days. */
+static int scrub_bodies(struct scrub *c)
+{
+    struct body_set all = {0};
+    struct body_ref *refs;
+    uint32_t count;
+    int err = 0;
+
+    shared_bodies_list(c->s, &all);
+    count = all.count;
+    refs = mem_calloc((size_t)count + 1, sizeof(*refs));
+    for (uint32_t i = 0; i < count; i++)
+        refs[i] = shared_body_ref(all.items[i]);
+    body_set_fini(&all);
+    for (uint32_t i = 0; i < count && err == 0; i++) {
+        struct shared_body *b = shared_body_get(c->s, refs[i]);
+        bool exists = b != NULL && shared_body_has_file(b);
+
+        c->bad += exists && shared_body_verify(b) == ERR_CORRUPT;
+        shared_body_release(b);
+        if (exists && !pace(c, refs[i].size))
+            err = ERR_CANCELLED;
+    }
+    mem_free(refs);
+    return err;
+}
+
 static int run_pass(struct scrub *c)
 {
     struct log *logs[LOGS_AT_ONCE];
@@ -291,6 +318,7 @@ static int run_pass(struct scrub *c)
 
     c->began_us = clock_mono_us();
     c->debt_us = c->bytes = c->segments = c->bad = 0;
+    err = scrub_bodies(c);
     while (err == 0 && (n = next_logs(c->s, above, logs)) > 0) {
         above = ALOADX(&logs[n - 1]->number);
         for (unsigned i = 0; i < n; i++) {

@@ -292,6 +292,7 @@ void segment_remove(struct log *l, uint32_t i)
         segfile_unref(seg->file);
     }
     mem_free(seg->index);
+    body_holds_trim(l, seg, INT64_MAX, INT64_MAX);
     if (i == 0) {
         l->seg_first++;
         l->seg_count--;

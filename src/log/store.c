@@ -5,6 +5,7 @@
  *     power-lost is there from a power cut on until the node has told its cluster of it
  *     salvaged   from a start without a ledger on until incomplete commands were looked for
  *     spare      blocks for a full disk (emergency_space.c)
+ *     bodies/    large message bodies that several queues share (shared_body.h)
  *     trash/     what was deleted; emptied in the background
  *     <log dir>/identity, <base offset>.log, <base offset>.index
  *
@@ -429,6 +430,7 @@ static void free_store(struct log_store *s)
         }
     }
     mem_free(s->table);
+    shared_bodies_fini(s);
     for (unsigned i = 0; i < STRIPES; i++) {
         mutex_fini(&s->stripes[i]);
         mutex_fini(&s->recover_mutex[i]);
@@ -564,6 +566,7 @@ int log_store_open(const struct log_store_options *options, struct workers *ws, 
     s->ws = ws;
     s->dirfd = s->lockfd = s->ledger_fd = -1;
     journal_init(&s->journal);
+    shared_bodies_init(s);
     ledger_witness_init(&s->witness, s->data_dir, options->witness);
     s->table_size = 64;
     s->table = mem_calloc(s->table_size, sizeof(*s->table));
@@ -609,6 +612,8 @@ int log_store_open(const struct log_store_options *options, struct workers *ws, 
         goto fail;
     }
     err = lock_dir(s);
+    if (err == 0)
+        err = shared_bodies_open(s);
     if (err == 0)
         err = journal_replay(s);
     if (err == 0)
@@ -1120,7 +1125,7 @@ int64_t log_durable(const struct log *l)
 uint64_t log_bytes(const struct log *l)
 {
     touch_const(l);
-    return ALOADX(&l->sealed_bytes) + ALOADX(&l->pos);
+    return ALOADX(&l->sealed_bytes) + ALOADX(&l->pos) + ALOADX(&l->body_weight);
 }
 
 int32_t log_epoch(const struct log *l)

@@ -129,6 +129,7 @@ void pass_begin(struct pass *p)
         *seg = *seg_at(l, i);
         seg->file = NULL;
         seg->index = NULL;
+        seg->bodies = NULL;
         if (!(seg->flags & SEG_SEALED))
             log_tail(l, &seg->next, &seg->bytes, &seg->max_ts);
     }

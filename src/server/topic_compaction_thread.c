@@ -14,6 +14,7 @@
 #include "base/service_thread.h"
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "cluster/topology/topic_segment_size.h"
+#include "log/shared_body.h"
 #include "log/topic_compaction.h"
 #include "partition/erase.h"
 #include "protocols/kafka/config_table.h"
@@ -28,6 +29,8 @@
 #define SEALED_US 200000 /* for the janitor to checksum the segments that a round has sealed */
 #define OFFSETS_EVERY 40 /* rounds: ten minutes by default */
 
+#define COUNT_REFS_RETRY_US 60000000
+
 struct cleaner {
     struct server *server; /* borrowed */
     struct service_thread thread;
@@ -37,6 +40,7 @@ struct cleaner {
     uint64_t rounds;
     int64_t erase_interval_ms;
     struct message_eraser messages;
+    uint64_t count_refs_us; /* no attempt before */
     struct map logs; /* during a round: the ids of this node's topic logs */
 };
 
@@ -258,6 +262,18 @@ static bool erase_if_due(struct cleaner *c, uint64_t now_us)
     return c->messages.queues.len != 0;
 }
 
+static bool is_stopping(void *thread)
+{
+    return service_thread_is_stopping(thread);
+}
+
+static void count_body_refs(struct cleaner *c, uint64_t now_us)
+{
+    if (now_us >= c->count_refs_us && __atomic_load_n(&c->server->state, __ATOMIC_ACQUIRE) == SERVER_READY &&
+        shared_bodies_count_refs(c->server->logs, is_stopping, &c->thread) != 0)
+        c->count_refs_us = clock_mono_us() + COUNT_REFS_RETRY_US;
+}
+
 static uint64_t clean_if_due(void *arg)
 {
     struct cleaner *c = arg;
@@ -269,6 +285,7 @@ static uint64_t clean_if_due(void *arg)
         setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
         c->last_us = c->erased_us = now_us;
     }
+    count_body_refs(c, now_us);
     erasing = erase_if_due(c, now_us);
     due_us = c->last_us + (uint64_t)CONFIG_GET(c->server->config, log_cleaner_interval_ms) * 1000;
     if (now_us < due_us)
