@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
+#include "log/shared_body.h"
 
 #define CALL_TIMEOUT_MS 30000
 #define RETRY_US 200000
@@ -53,6 +54,22 @@ static void retry_later(struct pieces *p)
     p->l->part->retry_appends = true;
 }
 
+static bool is_complete(const struct pieces *p)
+{
+    return log_arrival_pos(p->in) == log_arrival_size(p->in);
+}
+
+/* A read error is left to the append. */
+static bool has_bodies(struct pieces *p)
+{
+    struct buf batch = {0};
+    bool has = log_arrival_body_refs(p->in, &batch) != 0 ||
+               bodies_await(p->l, p->from, buf_slice(&batch)) == batch.len;
+
+    buf_fini(&batch);
+    return has;
+}
+
 static void finish(struct pieces *p)
 {
     struct rlog *l = p->l;
@@ -66,6 +83,12 @@ static void finish(struct pieces *p)
         end(p);
         return;
     }
+    if (!has_bodies(p)) {
+        if (!bodies_are_awaited(l))
+            end(p);
+        return;
+    }
+    bodies_cancel(l);
     if (follower_begins_within(l, &p->h)) {
         work_restart_with(l, p->h.base_offset, SLICE_NONE, p->in);
         p->in = NULL;
@@ -98,7 +121,7 @@ static void on_written(struct bg_job *job)
                    "log=\"%s\" node=%u bytes=%llu error=%s", log_dir(p->l->log), p->from,
                    (unsigned long long)log_arrival_size(p->in), err_name(p->err));
         retry_later(p);
-    } else if (log_arrival_pos(p->in) == log_arrival_size(p->in)) {
+    } else if (is_complete(p)) {
         finish(p);
     } else if (p->handle != 0) {
         request_chunk(p);
@@ -186,19 +209,28 @@ void pieces_take(struct rlog *l, uint32_t from, const struct fetch_log *a)
     }
     p = l->pieces;
     p->handle = a->handle;
-    if (!p->in_flight)
+    if (!p->in_flight && !is_complete(p))
         request_chunk(p);
+}
+
+bool pieces_resume(struct rlog *l)
+{
+    if (l->pieces == NULL || l->pieces->in_flight || !is_complete(l->pieces))
+        return false;
+    finish(l->pieces);
+    return true;
 }
 
 bool pieces_come(const struct rlog *l)
 {
-    return l->pieces != NULL && l->pieces->in_flight;
+    return (l->pieces != NULL && l->pieces->in_flight) || bodies_are_awaited(l);
 }
 
 void pieces_cancel(struct rlog *l)
 {
     struct pieces *p = l->pieces;
 
+    bodies_cancel(l);
     if (p == NULL)
         return;
     p->l = NULL;

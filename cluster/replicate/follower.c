@@ -535,13 +535,14 @@ static size_t fitting(const struct rlog *l, struct slice data)
     return n;
 }
 
-static void append(struct rlog *l, struct slice data)
+static void append(struct rlog *l, uint32_t from, struct slice data)
 {
     size_t received = data.len;
     int64_t end;
     int err;
 
-    if (!continues(l, data))
+    data.len = bodies_await(l, from, data);
+    if (data.len == 0 || !continues(l, data))
         return;
     pieces_cancel(l); /* of a batch that was to stand here */
     data.len = fitting(l, data);
@@ -718,7 +719,7 @@ void follower_take_batches(struct rlog *l, uint32_t from, const struct fetch_log
 {
     CHECK(rpart_follows(l->part) && !l->busy && l->part->working != WORK_STEP);
     if (a->status == FETCH_DATA && a->data.len != 0)
-        append(l, a->data);
+        append(l, from, a->data);
     else if (a->status == FETCH_LONG && continues(l, a->data))
         pieces_take(l, from, a);
 }

@@ -28,8 +28,8 @@ static void ignore_response(struct bus_call *call, int err, struct slice payload
     (void)call, (void)err, (void)payload;
 }
 
-static void call_source(struct repl_shard *r, const struct log_key *key, enum bus_type type,
-                        struct slice payload, size_t expected_bytes, struct bus_call *call)
+void link_call_source(struct repl_shard *r, const struct log_key *key, enum bus_type type,
+                      struct slice payload, size_t expected_bytes, struct bus_call *call)
 {
     static struct bus_call one_way = {.done = ignore_response};
     struct buf request = {0};
@@ -48,7 +48,7 @@ void replica_call(struct repl_shard *r, uint32_t node, const struct log_key *key
                   struct slice payload, uint32_t timeout_ms, struct bus_call *call)
 {
     if (node == SOURCE_NODE)
-        call_source(r, key, type, payload, type == BUS_SNAPSHOT_READ ? PIECE_BYTES : 0, call);
+        link_call_source(r, key, type, payload, type == BUS_SNAPSHOT_READ ? PIECE_BYTES : 0, call);
     else if (call != NULL)
         bus_shard_call(r->o.bus, r->index, node, type, payload, timeout_ms, call);
     else
@@ -270,7 +270,7 @@ static void send_if_due(struct link_log *k, uint64_t now)
     k->fetch = mem_alloc(sizeof(*k->fetch));
     *k->fetch = (struct link_fetch){
         .call.done = on_response, .owner = k, .from = position.end, .point = k->wanted_point};
-    call_source(l->part->r, &l->key, BUS_LOG_READ, buf_slice(&request), bytes, &k->fetch->call);
+    link_call_source(l->part->r, &l->key, BUS_LOG_READ, buf_slice(&request), bytes, &k->fetch->call);
     buf_fini(&request);
 }
 

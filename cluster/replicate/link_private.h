@@ -54,6 +54,9 @@ void link_list_ends(struct repl_shard *r, struct link_query *q);
 void link_hold_log(struct rlog *l, int64_t standby_end, bool renew);
 
 /* link_fetch.c */
+/* A request about a log to the source's leader of its partition. */
+void link_call_source(struct repl_shard *r, const struct log_key *key, enum bus_type type,
+                      struct slice payload, size_t expected_bytes, struct bus_call *call);
 /* Like bus_shard_call, but `node` may be SOURCE_NODE. `call` is NULL for a one-way message. */
 void replica_call(struct repl_shard *r, uint32_t node, const struct log_key *key, enum bus_type type,
                   struct slice payload, uint32_t timeout_ms, struct bus_call *call);

@@ -261,6 +261,8 @@ void link_handle_log_request(void *arg, const struct bus_peer *from, struct bus_
         ship_handle_open(arg, &standby, req, inner);
     } else if (type == BUS_SNAPSHOT_READ) {
         ship_handle_read(arg, &standby, req, inner);
+    } else if (type == BUS_BODY_READ) {
+        bodies_handle_read(arg, &standby, req, inner);
     } else if (type == BUS_SNAPSHOT_CLOSE) {
         ship_handle_close(arg, &standby, NULL, inner);
         bus_reply(r->o.bus, req, 0, SLICE_NONE);

@@ -8,7 +8,7 @@ libreplicate_a_SOURCES += \
 	%D%/link_source_point.c %D%/link_standby_point.c %D%/link_truncate.c
 libreplicate_a_SOURCES += %D%/queue_checkpoint.c %D%/queue_checkpoint.h
 libreplicate_a_SOURCES += %D%/applied_offset.c %D%/follower_batching.c %D%/received_writes.h %D%/pipelining.c
-libreplicate_a_SOURCES += %D%/moved_logs.c
+libreplicate_a_SOURCES += %D%/moved_logs.c %D%/shared_bodies.c
 libreplicate_a_SOURCES += \
 	%D%/invariants.c %D%/majority_commit.c %D%/recovery_quorum.c %D%/recovery_quorum.h \
 	%D%/replica_survey.c %D%/replica_survey.h %D%/shared_machine.c %D%/choose_successor.c

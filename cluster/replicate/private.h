@@ -267,6 +267,7 @@ struct rlog {
     struct log_arrival *first_long; /* owned: the same, where it came in pieces; NULL: none */
     bool needs_checkpoint; /* ... a checkpoint of this queue went with it: the leader's is fetched */
     struct install *install; /* owned; NULL: none */
+    struct awaited_bodies *bodies; /* owned; NULL: none were missing since the last append */
     struct pieces *pieces; /* owned; NULL: no long batch is on its way */
     int64_t covers;       /* a queue's: S of its checkpoint here, as last read; -1: none */
     bool covers_read;     /* since it was last followed */
@@ -422,6 +423,7 @@ struct repl_shard {
     uint32_t sweep_at;
     struct ships *ships;
     struct list installs; /* of struct install */
+    struct body_fetcher *body_fetcher; /* owned */
     struct list pieces;   /* of struct pieces */
     struct list pulls;    /* of struct pull */
     struct mail leave_mail;
@@ -682,9 +684,19 @@ void discard_done(struct rpart *part);
 
 /* chunked_fetch.c */
 void pieces_take(struct rlog *l, uint32_t from, const struct fetch_log *a); /* a FETCH_LONG of that node */
-bool pieces_come(const struct rlog *l); /* some are asked for or written now */
-void pieces_cancel(struct rlog *l); /* its leader is another now, or its end */
+bool pieces_come(const struct rlog *l); /* chunks or shared bodies are being fetched */
+bool pieces_resume(struct rlog *l);     /* appends a complete batch that waited for its bodies; false: there is none */
+void pieces_cancel(struct rlog *l);     /* both, because the log's leader or end has changed */
 void pieces_free(struct repl_shard *r);
+
+/* shared_bodies.c */
+struct body_fetcher *bodies_fetcher_new(struct repl_shard *r);
+/* The length of the first batches, whose bodies this node has. With 0, it fetches the bodies from that node and
+ * then requests the batches again, or it retries later. */
+size_t bodies_await(struct rlog *l, uint32_t from, struct slice batches);
+bool bodies_are_awaited(const struct rlog *l);
+void bodies_cancel(struct rlog *l);
+void bodies_handle_read(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 
 /* install.c */
 void install_want(struct rlog *l, bool restart); /* it needs the leader's snapshot or checkpoint (rule 3); not `restart`: beside its log */

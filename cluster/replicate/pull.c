@@ -380,6 +380,20 @@ static bool keep_useful(const struct pull *p, const struct pull_item *it, const 
     return a->data.len != 0;
 }
 
+/* Counts the attempts to fetch the next batch in chunks, or its shared bodies. False: the log was skipped. */
+static bool may_try_again(struct pull *p, const struct pull_item *it, struct rlog *l)
+{
+    p->long_told = p->long_at == log_end(l->log) ? p->long_told + 1 : 1;
+    p->long_at = log_end(l->log);
+    if (p->long_told <= LONG_TRIES)
+        return true;
+    diag_error("cannot fetch a large batch from a replica", "log=\"%s\" node=%u offset=%lld", log_dir(l->log), it->node, (long long)p->long_at);
+    p->long_told = 0;
+    bodies_cancel(l);
+    skip_failed(p);
+    return false;
+}
+
 static void take(struct pull *p, struct pull_item *it, struct rlog *l, struct fetch_log *a, uint32_t purges)
 {
     struct batch_header h;
@@ -413,6 +427,11 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, struct fe
             p->at++;
             return;
         }
+        a->data.len = bodies_await(l, it->node, a->data);
+        if (a->data.len == 0) {
+            (void)may_try_again(p, it, l);
+            return;
+        }
         err = batch_header_read(a->data.data, a->data.len, &h);
         if (err == 0 && follower_begins_within(l, &h) && h.length <= a->data.len) {
             work_restart_with(l, h.base_offset, slice_of(a->data.data, h.length), NULL);
@@ -420,6 +439,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, struct fe
         }
         if (err == 0)
             err = h.base_offset < log_end(l->log) ? ERR_OUT_OF_ORDER : append(l, a->data);
+        bodies_cancel(l);
         if (err == ERR_NOSPACE && pull_waits_for_room(l))
             return;
         if (err != 0) {
@@ -430,15 +450,8 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, struct fe
         }
         return;
     case FETCH_LONG:
-        p->long_told = p->long_at == log_end(l->log) ? p->long_told + 1 : 1;
-        p->long_at = log_end(l->log);
-        if (p->long_told > LONG_TRIES) {
-            diag_error("cannot fetch a large batch from a replica", "log=\"%s\" node=%u offset=%lld", log_dir(l->log), it->node, (long long)p->long_at);
-            p->long_told = 0;
-            skip_failed(p);
-            return;
-        }
-        pieces_take(l, it->node, a);
+        if (may_try_again(p, it, l))
+            pieces_take(l, it->node, a);
         return;
     case FETCH_DIVERGED:
         if (l->key.kind == LOG_QUEUE && !p->recovers_tail && a->end < log_start(l->log)) {

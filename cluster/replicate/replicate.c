@@ -9,6 +9,7 @@
 #include "base/thread.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
+#include "cluster/rpc/body_fetch.h"
 #include "io/periodic.h"
 #include "log/replication_window.h"
 
@@ -252,6 +253,7 @@ struct repl_shard *shard_new(struct replication *all, unsigned index)
     io_timer_init(&r->tick, fire_tick);
     io_timer_init(&r->soon, fire_soon);
     ship_init(r);
+    r->body_fetcher = bodies_fetcher_new(r);
     return r;
 }
 
@@ -285,6 +287,7 @@ static void deliver_stop(struct worker *w, struct mail *m)
     io_timer_stop(w, &r->soon);
     r->stopping = true;
     sessions_stop(r);
+    body_fetcher_stop(r->body_fetcher);
     wan_client_free(r->source);
     r->source = NULL;
     ships_soon(r); /* what is held is answered */
@@ -315,6 +318,7 @@ void shard_free(struct repl_shard *r)
     insync_free_all(r);
     handovers_free(r);
     ship_free(r);
+    body_fetcher_free(r->body_fetcher);
     while ((n = list_pop_front(&r->peers)) != NULL) {
         struct rpeer *p = LIST_ENTRY(n, struct rpeer, node);
 

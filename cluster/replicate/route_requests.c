@@ -46,6 +46,7 @@ void requests_register(struct replication *all)
     bus_handle_sharded(bus, BUS_LOG_ENDS, by_varint_partition, ends_handle, all);
     bus_handle_sharded(bus, BUS_LOG_READ, by_varint_partition, pull_handle_read, all);
     bus_handle_sharded(bus, BUS_LINK_LOG, by_varint_partition, link_handle_log_request, all);
+    bus_handle_sharded(bus, BUS_BODY_READ, by_be32_partition, bodies_handle_read, all);
     bus_handle_sharded(bus, BUS_QUEUE_CARRY, by_be32_partition, carry_handle, all);
     bus_handle_sharded(bus, BUS_SNAPSHOT_OPEN, by_varint_partition, ship_handle_open, all);
     bus_handle_sharded(bus, BUS_SNAPSHOT_READ, by_handle, ship_handle_read, all);

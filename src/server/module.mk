@@ -85,7 +85,7 @@ sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c
 # Crash reports name functions from the dynamic symbol table, which stripping keeps.
 gomsgd_LDFLAGS = $(AM_LDFLAGS) -rdynamic
-GOMSGD_LIBS = libserver.a libbackup.a libbucket.a libs3.a libamqp.a libkafka.a libresp.a libhttp.a libsearchservice.a libsearch.a librpc.a liblogin.a libsasl.a libmember.a libreplicate.a libwan.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
+GOMSGD_LIBS = libserver.a libbackup.a libbucket.a libs3.a libamqp.a libkafka.a libresp.a libhttp.a libsearchservice.a libsearch.a liblogin.a libsasl.a libmember.a libreplicate.a librpc.a libwan.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
 	libkv.a librdb.a liblog.a libio.a libmetrics.a libconfig.a libbase.a libversion.a \
 	$(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS) $(YAML_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(EXPAT_LIBS) $(SEARCH_LIBS) $(MICROHTTPD_LIBS)
 gomsgd_LDADD = $(GOMSGD_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread -lm

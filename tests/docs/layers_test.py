@@ -36,7 +36,7 @@ LAYERS = {
     "cluster/topology": "bus raft partition",
     "cluster/rpc": "topology",
     "cluster/search": "config rpc src/search",
-    "cluster/replicate": "topology wan",
+    "cluster/replicate": "rpc wan",
     "cluster/member": "replicate",
     "cluster/bucket": "topology s3",
     "cluster/backup": "bucket",

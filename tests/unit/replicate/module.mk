@@ -1,4 +1,4 @@
-REPLICATE_LIBS = libreplicate.a libwan.a libbus.a libtopology.a libpartition.a libqueue.a libstream.a libkv.a liblog.a libio.a libmetrics.a libbase.a \
+REPLICATE_LIBS = libreplicate.a librpc.a libwan.a libbus.a libtopology.a libpartition.a libqueue.a libstream.a libkv.a liblog.a libio.a libmetrics.a libbase.a \
 	$(LOG_LIBS) $(EV_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
 
 check_PROGRAMS += unit-replicate

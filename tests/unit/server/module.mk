@@ -6,5 +6,5 @@ unit_server_SOURCES = %D%/link_test.c %D%/mode_change_test.c %D%/slow_cluster.c 
 unit_server_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS) $(JANSSON_CFLAGS)
 unit_server_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=log_hw,--wrap=log_durable,--wrap=partition_applied \
 	-Wl,--wrap=partition_cuts,--wrap=outbox_oldest_ms,--wrap=partition_pause_keys,--wrap=service_thread_wake
-unit_server_LDADD = libserver.a librpc.a $(REPLICATE_LIBS) $(GOMSGD_LIBS) $(JANSSON_LIBS) $(CRITERION_LIBS)
+unit_server_LDADD = libserver.a $(REPLICATE_LIBS) $(GOMSGD_LIBS) $(JANSSON_LIBS) $(CRITERION_LIBS)
 unit_server_SOURCES += %D%/shovel_backup_test.c
