@@ -98,19 +98,17 @@ static int copy_some(struct queue *q, struct step *s)
         int64_t offset = ackmap_next_live(&q->acks, MAX_OF(x->compact_at, q->head));
         struct queue_message_view m;
         struct record record;
-        struct effect e;
 
         x->compact_at = MIN_OF(offset, s->end);
         if (offset >= s->end)
             break;
         err = queue_reader_find(&r, q, offset, READ_BYTES, q->tick_cold && read == 0, &record, &s->cold);
-        if (err != 0 || (err = effect_read(&record, &e)) != 0 ||
-            (err = queue_message_decode(e.value, &m)) != 0)
+        if (err != 0 || (err = queue_message_read(&record, &m)) != 0)
             break;
         read += r.span.base == span ? 0 : r.len;
         span = r.span.base;
         x->compact_credit -= (int64_t)(m.body.len + RECORD_BYTES);
-        if (m.expire_at_ms < soon_ms || m.body.len >= QUEUE_LONG) {
+        if (m.expire_at_ms < soon_ms || m.body.len >= QUEUE_LONG || m.shared.size != 0) {
             x->compact_at = s->end;
             break;
         }

@@ -281,12 +281,11 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
         int64_t offset = queue_entry_offset(e) + within;
         struct queue_message_view m;
         struct record record;
-        struct effect effect;
 
         err =
             queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && bytes == 0, &record, &r->cold);
-        if (err != 0 || (err = effect_read(&record, &effect)) != 0 ||
-            (err = queue_message_decode(effect.value, &m)) != 0)
+        if (err != 0 || (err = queue_message_read(&record, &m)) != 0 ||
+            (err = queue_reader_load_body(&reader, q, &m, r->read_cold && bytes == 0, &r->cold)) != 0)
             break;
         if (q->spec.carries_failures)
             queue_add_failures(q, offset, (enum queue_death)queue_entry_priority(e), &m.failures);
@@ -297,7 +296,7 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
         } else {
             x->dead_waiting++;
         }
-        bytes += effect.value.len;
+        bytes += record.value.len + m.shared.size;
         read += reader.span.base == span ? 0 : reader.len;
         span = reader.span.base;
         if (++within == e->size) {

@@ -14,10 +14,12 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "log/batch.h"
 #include "log/effect.h"
+#include "log/shared_body.h"
 #include "queue/auto_delete_grace_period.h"
 #include "queue/ackmap.h"
 #include "queue/heap.h"
@@ -46,6 +48,7 @@ struct queue_pending {
     int64_t base;               /* offset of the batch's first record */
     uint32_t messages;
     uint64_t bytes;             /* of their bodies */
+    uint64_t body_weight;       /* of the shared ones */
     bool reserved;              /* the batch holds a reservation */
     bool sorted;                /* ranges ascend */
     struct queue_range *ranges; /* settled since the last flush; owned */
@@ -56,6 +59,7 @@ struct queue_pending {
 struct queue_reader {
     bool long_apart; /* as in struct queue_take, set by it */
     struct queue_copy *copy; /* borrowed */
+    struct queue_copy *body; /* counted: the shared body that was loaded last */
     struct log_span span;
     bool open;
     const uint8_t *data; /* of the span, or a copy */
@@ -188,6 +192,12 @@ static inline uint8_t queue_priority(const struct queue *q, uint8_t priority, st
     return MIN_OF(priority, q->spec.max_priority);
 }
 
+/* Roughly what a message adds to log_bytes. */
+static inline uint32_t queue_record_size(size_t body_size, struct body_ref shared)
+{
+    return (uint32_t)MIN_OF(shared.size != 0 ? body_ref_weight(shared) : body_size, 1u << 20) + 64;
+}
+
 /* Whether a consumer is about to take a message, or would be. */
 static inline bool queue_has_taker(const struct queue *q)
 {
@@ -243,6 +253,7 @@ struct queue_table {
     struct mutex files_mutex;  /* a leaf, held over a sync: writing checkpoints, above all those that were begun while this node led */
     struct list followed;  /* of struct queue, by follow_node, under it */
     struct mutex shelf_mutex; /* before a log's own locks */
+    struct map carried_bodies; /* ids of the shared bodies that the current handover has sent */
     struct list shelf;     /* of struct queue_shelved: queues in memory that are not open (transient_handover.c) */
     struct mutex compact_mutex;   /* before a log's own locks */
     struct list compactions;      /* requests (compact.c), under it */
@@ -265,10 +276,10 @@ void queue_dir(const struct queue_table *t, uint64_t id, char *out,
                size_t size); /* relative to the data directory */
 void queue_submit(struct queue_table *t, struct queue_job *job);
 
-/* A log that has no room or no file descriptor now is whole, and may have them later. Anything else stops the queue. */
+/* A log that lacks space, a file descriptor or a shared body is intact, and may have them later. Other errors stop the queue. */
 static inline bool queue_may_pass(int err)
 {
-    return err == ERR_NOSPACE || err == ERR_NOFILE;
+    return err == ERR_NOSPACE || err == ERR_NOFILE || err == ERR_NO_BODY;
 }
 
 struct queue_pending *queue_pending_open(struct queue *q);
@@ -284,6 +295,7 @@ void queue_reserve(struct queue *q); /* logs a reservation when the last one run
 
 /* refcounted_log_copy.c: the bytes when they are a copy of the span, else NULL */
 const uint8_t *queue_copy_of(const struct queue_copy *c, const struct log_span *span);
+bool queue_copy_is_body(const struct queue_copy *c, struct body_ref ref); /* accepts NULL */
 
 /* reader.c */
 void queue_reader_init(struct queue_reader *r);
@@ -292,6 +304,9 @@ void queue_reader_close(struct queue_reader *r);
  * warm, the reader is closed; ERR_CORRUPT, ERR_IO. */
 int queue_reader_find(struct queue_reader *r, struct queue *q, int64_t offset, size_t want_bytes,
                       bool read_cold, struct record *ret, struct log_span *cold);
+/* Sets m->body if it is shared; it stays valid until the reader is used again. Results as above. */
+int queue_reader_load_body(struct queue_reader *r, struct queue *q, struct queue_message_view *m, bool read_cold,
+                           struct log_span *cold);
 void queue_reader_save(struct queue_reader *r, struct queue *q); /* the cursor: where the next read resumes */
 
 /* ready.c: which message is next */

@@ -31,6 +31,8 @@ static inline __attribute__((always_inline)) uint8_t *put_head(uint8_t *head, co
         flags |= QUEUE_MESSAGE_FAILURES;
         p += uvarint_put(p, m->failures);
     }
+    if (GM_UNLIKELY(m->shared.size != 0))
+        flags |= QUEUE_MESSAGE_SHARED;
     head[0] = flags;
     p = slice_copy(p + uvarint_put(p, exchange.len), exchange);
     p = slice_copy(p + uvarint_put(p, routing_key.len), routing_key);
@@ -57,11 +59,25 @@ static inline size_t lslice_size(struct slice s)
     return (GM_LIKELY(s.len < 0x80) ? 1 : uvarint_len(s.len)) + s.len;
 }
 
+static void add_with_reference(struct effects *fx, enum effect_kind kind, const struct queue_message *m)
+{
+    uint8_t head[QUEUE_MESSAGE_HEAD_MAX], ref[BODY_REF_SIZE];
+    struct slice parts[QUEUE_MESSAGE_PARTS];
+
+    CHECK(m->body_count == 0);
+    effect_add_parts(fx, kind, 0, body_ref_encode(m->shared, ref), parts, queue_message_encode(m, fx->now_ms, head, parts));
+    fx->batch->attributes |= BATCH_ATTR_BODY_REFS;
+}
+
 void queue_message_add(struct effects *fx, enum effect_kind kind, const struct queue_message *m, size_t body_size)
 {
     size_t size = 1 + (m->priority != 0) + lslice_size(m->exchange) + lslice_size(m->routing_key) + lslice_size(m->properties) + body_size;
     uint8_t *start, *p;
 
+    if (GM_UNLIKELY(m->shared.size != 0)) {
+        add_with_reference(fx, kind, m);
+        return;
+    }
     if (m->expiration_ms >= 0)
         size += uvarint_len((uint64_t)fx->now_ms + (uint64_t)m->expiration_ms);
     if (m->blind_keys.len != 0)
@@ -78,6 +94,7 @@ void queue_message_add(struct effects *fx, enum effect_kind kind, const struct q
 
 struct queue_message queue_message_of(const struct queue_message_view *v)
 {
+    CHECK(v->shared.size == 0 || v->body.data != NULL);
     return (struct queue_message){.exchange = v->exchange,
                                   .routing_key = v->routing_key,
                                   .properties = v->properties,
@@ -91,7 +108,7 @@ struct queue_message queue_message_of(const struct queue_message_view *v)
                                   .expiration_ms = v->expire_at_ms};
 }
 
-int queue_message_decode(struct slice value, struct queue_message_view *ret)
+static inline int decode(struct slice value, struct body_ref shared, struct queue_message_view *ret)
 {
     struct reader r = reader_of(value);
     uint64_t blind;
@@ -114,13 +131,32 @@ int queue_message_decode(struct slice value, struct queue_message_view *ret)
     ret->routing_key = reader_lslice(&r);
     ret->properties = reader_lslice(&r);
     ret->blind_keys = blind == 0 ? SLICE_NONE : reader_slice(&r, blind);
-    if (r.bad || (ret->flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_DIED | QUEUE_MESSAGE_BLIND | QUEUE_MESSAGE_FAILURES)) ||
+    if (r.bad || (ret->flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_DIED | QUEUE_MESSAGE_BLIND | QUEUE_MESSAGE_FAILURES)) != (shared.size != 0 ? QUEUE_MESSAGE_SHARED : 0) ||
         ret->exchange.len > 255 || ret->routing_key.len > 255)
         return ERR_CORRUPT;
     if ((ret->flags & QUEUE_MESSAGE_DIED) && ret->properties.len == 0) /* its x-death is missing */
         return ERR_CORRUPT;
     if ((ret->flags & QUEUE_MESSAGE_FAILURES) && !(ret->flags & QUEUE_MESSAGE_DIED))
         return ERR_CORRUPT;
-    ret->body = slice_of(r.p, reader_left(&r));
-    return 0;
+    ret->shared = shared;
+    ret->body = shared.size != 0 ? slice_of(NULL, shared.size) : slice_of(r.p, reader_left(&r));
+    return shared.size != 0 && reader_left(&r) != 0 ? ERR_CORRUPT : 0;
+}
+
+int queue_message_decode(struct slice value, struct queue_message_view *ret)
+{
+    return decode(value, (struct body_ref){0}, ret);
+}
+
+int queue_message_read(const struct record *record, struct queue_message_view *ret)
+{
+    struct effect e;
+    int err;
+
+    if (GM_LIKELY(record->key.len == 2 && record->key.data[0] == EFFECT_QUEUE_MESSAGE))
+        return queue_message_decode(record->value, ret);
+    err = effect_read(record, &e);
+    if (err == 0 && e.kind != EFFECT_QUEUE_MESSAGE && e.kind != EFFECT_QUEUE_REFUSED)
+        err = ERR_CORRUPT;
+    return err != 0 ? err : decode(e.value, record_body_ref(record), ret);
 }

@@ -1,8 +1,9 @@
 /* The message record: the value of a QUEUE_MESSAGE effect. Its key is the kind and database 0 with an empty
- * name; its record timestamp is the time of publishing, which x-message-ttl counts from.
+ * name, or with the reference to a shared body (log/body_ref.h). Its record timestamp is the time of publishing,
+ * which x-message-ttl counts from.
  *
  *   u8       flags: 1 treated as persistent, 2 expires, 4 has a priority, 16 was dead-lettered,
- *            32 has blind keys, 64 has failures; other bits zero
+ *            32 has blind keys, 64 has failures, 128 has a shared body
  *   uvarint  expire_at_ms            when flag 2: absolute, from the property `expiration`
  *   u8       priority                when flag 4
  *   uvarint  length of the blind keys   when flag 32
@@ -11,7 +12,7 @@
  *   lslice   routing key
  *   lslice   properties: the AMQP content header from its property flags on, exactly as they came
  *   bytes    blind keys              when flag 32: the array of the header BCC, which no consumer sees
- *   bytes    body, to the end of the value
+ *   bytes    body, to the end of the value; empty with flag 128
  *
  * Pure functions. */
 #ifndef GM_QUEUE_MESSAGE_H
@@ -22,6 +23,7 @@
 
 #include "base/buf.h"
 #include "base/slice.h"
+#include "log/body_ref.h"
 #include "log/effect.h"
 
 enum {
@@ -32,6 +34,7 @@ enum {
     QUEUE_MESSAGE_DIED = 16, /* from level 3 on, as the next */
     QUEUE_MESSAGE_BLIND = 32,
     QUEUE_MESSAGE_FAILURES = 64, /* from level 12 on */
+    QUEUE_MESSAGE_SHARED = 128,  /* from level 15 on */
 };
 
 /* What tells duplicates: a hash of what the publisher named. */
@@ -55,6 +58,7 @@ struct queue_message {
     struct slice blind_keys;  /* kept for the routing of a dead letter or a delayed message */
     const struct slice *body; /* in pieces, as the frames came */
     size_t body_count;
+    struct body_ref shared; /* instead of `body`; the caller holds it until the queue is flushed */
     const struct queue_filter *filter; /* NULL: none */
     uint32_t failures;                 /* of a dead letter: failed deliveries in quorum queues */
     bool persistent;
@@ -75,8 +79,9 @@ struct queue_message_view {
     uint32_t failures;
     int64_t expire_at_ms; /* -1: never */
     struct slice exchange, routing_key, properties, blind_keys, body;
+    struct body_ref shared; /* with one, `body` has its length but no data until it is loaded */
 };
-/* To publish it again; borrows from *v, whose expire_at_ms is taken as relative. */
+/* To publish it again, with a copy of its body; borrows from *v, whose expire_at_ms is taken as relative. */
 struct queue_message queue_message_of(const struct queue_message_view *v);
 
 /* Puts a record's value together for a gathered append: `head` receives everything up to the length of the
@@ -87,9 +92,11 @@ struct queue_message queue_message_of(const struct queue_message_view *v);
 #define QUEUE_MESSAGE_HEAD_MAX (1 + 3 * VARINT_MAX + 1 + 2 * (VARINT_MAX + 255) + VARINT_MAX)
 size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
                             uint8_t head[QUEUE_MESSAGE_HEAD_MAX], struct slice *parts);
-/* The same bytes as an effect, written in place. `body_size`: of all its pieces. */
+/* The same bytes as an effect, written in place. `body_size`: of all its pieces, or of the shared body. */
 void queue_message_add(struct effects *fx, enum effect_kind kind, const struct queue_message *m, size_t body_size);
-/* ERR_CORRUPT. */
+/* Decodes a message that contains its body, as in an intent. ERR_CORRUPT. */
 int queue_message_decode(struct slice value, struct queue_message_view *ret);
+/* Decodes a record of kind QUEUE_MESSAGE or QUEUE_REFUSED. ERR_CORRUPT, ERR_LEVEL. */
+int queue_message_read(const struct record *record, struct queue_message_view *ret);
 
 #endif

@@ -121,12 +121,11 @@ static int read_span(struct queue *q, const struct queue_timer *span, int64_t no
         size_t want = MIN_OF((size_t)(end - o) * (q->average_size + 64), (size_t)SPAN_BYTES);
         struct queue_message_view m;
         struct record record;
-        struct effect e;
         unsigned i = l->count;
         int64_t at;
 
         if ((err = queue_reader_find(&r, q, o, want, q->tick_cold, &record, cold)) != 0 ||
-            (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
+            (err = queue_message_read(&record, &m)) != 0)
             break;
         l->budget--;
         at = queue_expiry_of(q, &(struct queue_entry){0}, &record, &m);

@@ -14,13 +14,12 @@ int queue_peek(struct queue *q, bool read_cold, struct log_span *cold,
          o = ackmap_next_live(&q->acks, o + 1)) {
         struct queue_message_view m;
         struct record record;
-        struct effect e;
 
         err = queue_reader_find(&r, q, o, READ_BYTES, read_cold, &record, cold);
         if (err == 0)
-            err = effect_read(&record, &e);
+            err = queue_message_read(&record, &m);
         if (err == 0)
-            err = queue_message_decode(e.value, &m);
+            err = queue_reader_load_body(&r, q, &m, read_cold, cold);
         if (err == 0 && !fn(&m, arg))
             break;
     }

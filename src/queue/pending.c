@@ -29,7 +29,7 @@ struct queue_pending *queue_pending_open(struct queue *q)
     batch_begin(&p->batch, p->fx.now_ms);
     p->base = log_end(q->log);
     p->messages = 0;
-    p->bytes = 0;
+    p->bytes = p->body_weight = 0;
     p->reserved = false;
     p->sorted = true;
     p->range_count = 0;
@@ -154,7 +154,7 @@ static void take_back(struct queue *q, struct queue_pending *p)
         p->reserved = false;
     }
     p->messages = 0;
-    p->bytes = 0;
+    p->bytes = p->body_weight = 0;
     batch_begin(&p->batch, p->fx.now_ms);
 }
 
@@ -169,7 +169,7 @@ static int append(struct queue *q, struct queue_pending *p)
         queue_dead_log(q);
     if (p->batch.count == 0)
         return 0;
-    q->bytes_since += p->batch.bytes.len;
+    q->bytes_since += p->batch.bytes.len + p->body_weight;
     err = log_append(q->log, &p->batch, &base);
     if (err != 0)
         return err;

@@ -17,11 +17,10 @@ static int fill(struct queue *q, struct queue_ring *rings, uint64_t *bytes)
         struct queue_message_view m;
         struct log_span cold;
         struct record record;
-        struct effect e;
         uint8_t p;
 
         if ((err = queue_reader_find(&r, q, o, 256 << 10, true, &record, &cold)) != 0 ||
-            (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
+            (err = queue_message_read(&record, &m)) != 0)
             break;
         p = queue_priority(q, m.priority, m.properties);
         queue_ring_push(&rings[p], (struct queue_entry){.offset_flags = (uint64_t)o << 16 | p,

@@ -203,7 +203,7 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     bool refused = false;
     bool keyed = m->filter != NULL || q->spec.key_of != NULL;
     int64_t offset;
-    size_t size = 0;
+    size_t size = m->shared.size;
     int err;
 
     queue_see_time(q->table, now_ms);
@@ -237,13 +237,14 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         m = &delayed;
         lives = true;
     }
-    if (q->pending != NULL && !q->forwarding && q->pending->batch.bytes.len > PENDING_BYTES_MAX) {
+    if (q->pending != NULL && !q->forwarding && q->pending->batch.bytes.len + q->pending->body_weight > PENDING_BYTES_MAX) {
         err = queue_flush(q);
         if (err != 0)
             return err;
     }
     p = queue_pending_open(q);
     queue_message_add(&p->fx, refused ? EFFECT_QUEUE_REFUSED : EFFECT_QUEUE_MESSAGE, m, size);
+    p->body_weight += body_ref_weight(m->shared);
     offset = p->base + p->batch.count - 1;
     if (GM_UNLIKELY(refused)) {
         ackmap_add_settled(&q->acks, offset);
@@ -269,8 +270,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     q->ready_bytes += size;
     q->had_priority |= m->priority != 0;
     q->average_size = q->average_size == 0
-                          ? (uint32_t)MIN_OF(size, 1u << 20) + 64
-                          : (uint32_t)((q->average_size * 15ull + MIN_OF(size, 1u << 20) + 64) / 16);
+                          ? queue_record_size(size, m->shared)
+                          : (uint32_t)((q->average_size * 15ull + queue_record_size(size, m->shared)) / 16);
     if (q->rings != NULL) {
         uint8_t priority = queue_priority(q, m->priority, m->properties);
 

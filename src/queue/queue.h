@@ -375,18 +375,22 @@ static inline int64_t queue_handle_offset(const struct queue_handle *h)
     return (int64_t)(h->offset_flags >> 16);
 }
 
-/* A long span, read and checked on a background thread, so that who delivers from it neither reads nor copies it. Counted,
- * on one worker. */
+/* A large span or a shared body in memory, so that a delivery neither reads nor copies it. Reference-counted, on one
+ * worker. */
 #define QUEUE_LONG (1u << 20)
+#define QUEUE_SHARED_BY_REFERENCE (16u << 10) /* a smaller shared body is copied into the output */
 struct queue_copy;
 struct queue_copy *queue_copy_new(const struct log_span *span); /* any thread; NULL: it is not long, or cannot be read */
+/* Loads a shared body, with the errors of shared_body_load. The copy holds it. Any thread. */
+int queue_copy_load(struct shared_body *body, bool may_wait, struct queue_copy **ret, struct slice *ret_bytes);
 void queue_copy_ref(struct queue_copy *c);
 void queue_copy_unref(struct queue_copy *c); /* NULL is fine */
 
 struct queue_delivery {
     struct queue_handle handle;                           /* keep it (not for no_ack) */
     struct slice exchange, routing_key, properties, body; /* valid during the callback */
-    struct queue_copy *copy; /* in which they lie: valid as long as it is counted; NULL: they are the callback's */
+    struct queue_copy *copy; /* has a large body, which stays valid as long as it is counted; else NULL */
+    struct body_ref shared;  /* with queue_take.wants_references; `body` then has only its length */
     uint32_t delivery_count; /* earlier deliveries, at most 127 counted; after a restart unknown (1 when
                                 redelivered) */
     uint32_t returns, failures; /* with queue_spec.counts_returns: how often it came back, and as a failure */
@@ -398,6 +402,7 @@ struct queue_take {
     uint32_t max;   /* at most QUEUE_TAKE_MAX; the front end lowers it by a shared prefetch */
     bool read_cold; /* read the disk if it must be: set after the span of an ERR_AGAIN was warmed */
     bool long_apart; /* ERR_AGAIN also for a long message, whose span goes to queue_copy_new */
+    bool wants_references; /* shared bodies are not loaded */
     struct queue_copy *copy; /* that was made of the span of an ERR_AGAIN, borrowed; NULL: none */
     /* Encodes one delivery. False: not now (output full), it stays ready and the consumer is paused. */
     bool (*deliver)(void *arg, const struct queue_delivery *d);

@@ -17,6 +17,7 @@ void queue_reader_close(struct queue_reader *r)
 {
     if (r->open)
         log_span_release(&r->span);
+    queue_copy_unref(r->body);
     *r = (struct queue_reader){.long_apart = r->long_apart, .copy = r->copy};
 }
 
@@ -180,6 +181,27 @@ int queue_reader_find(struct queue_reader *r, struct queue *q, int64_t offset, s
     }
 }
 
+int queue_reader_load_body(struct queue_reader *r, struct queue *q, struct queue_message_view *m, bool read_cold,
+                           struct log_span *cold)
+{
+    struct shared_body *body;
+    int err;
+
+    if (m->shared.size == 0)
+        return 0;
+    queue_copy_unref(r->body);
+    r->body = NULL;
+    body = shared_body_get(q->table->options.store, m->shared);
+    err = body == NULL ? ERR_CORRUPT : queue_copy_load(body, read_cold, &r->body, &m->body);
+    if (err == ERR_AGAIN) {
+        *cold = shared_body_span(body);
+        queue_reader_close(r);
+        return err;
+    }
+    shared_body_release(body);
+    return err == ERR_CORRUPT ? damaged(q, r->next - 1, "a message body is missing or corrupt") : err;
+}
+
 void queue_reader_save(struct queue_reader *r, struct queue *q)
 {
     const uint8_t *start;
@@ -201,7 +223,7 @@ void queue_reader_save(struct queue_reader *r, struct queue *q)
 int queue_warm(const struct log_span *span)
 {
     struct buf out = {0};
-    int err = log_span_copy(span, &out);
+    int err = span->body != NULL ? shared_body_read(span->body, 0, 0, &out) : log_span_copy(span, &out);
 
     buf_fini(&out);
     return err;

@@ -128,13 +128,12 @@ void queue_drop_head(struct queue *q)
             struct queue_reader r;
             struct log_span cold;
             struct record record;
-            struct effect e;
             struct queue_message_view m;
 
             queue_reader_init(&r);
             if ((n.source == QUEUE_FROM_HEAP || queue_flush(q) == 0) &&
                 queue_reader_find(&r, q, queue_entry_offset(&n.entry), 1, true, &record, &cold) == 0 &&
-                effect_read(&record, &e) == 0 && queue_message_decode(e.value, &m) == 0)
+                queue_message_read(&record, &m) == 0)
                 lose_bytes(q, m.body.len);
             else
                 q->bytes_inexact = true;
@@ -221,13 +220,12 @@ void queue_expire_head(struct queue *q, int64_t now_ms)
     while (q->ready > 0 && budget-- > 0) {
         struct queue_next n = queue_next_ready(q, INT64_MAX);
         struct record record;
-        struct effect e;
         struct queue_message_view m;
 
         err = queue_reader_find(&r, q, queue_entry_offset(&n.entry), 16 << 10, q->tick_cold, &record, &cold);
         if (err != 0)
             break;
-        if ((err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
+        if ((err = queue_message_read(&record, &m)) != 0)
             break;
         q->next_expiry = queue_expiry_of(q, &n.entry, &record, &m);
         if (q->next_expiry > now_ms)
@@ -284,7 +282,6 @@ int queue_rebuild_ready(struct queue *q)
     for (int64_t o = ackmap_next_live(&q->acks, q->acks.origin); o < q->acks.end;
          o = ackmap_next_live(&q->acks, o + 1)) {
         struct record record;
-        struct effect e;
         struct queue_message_view m;
         struct log_span cold;
 
@@ -293,7 +290,7 @@ int queue_rebuild_ready(struct queue *q)
             break;
         }
         if ((err = queue_reader_find(&r, q, o, 256 << 10, true, &record, &cold)) != 0 ||
-            (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
+            (err = queue_message_read(&record, &m)) != 0)
             break;
         q->ready_bytes += m.body.len;
         queue_note_live_key(q, m.properties, o);

@@ -33,7 +33,6 @@ static bool recount(struct queue *q)
         struct queue_message_view m;
         struct log_span cold;
         struct record record;
-        struct effect e;
 
         q->recount_at = ackmap_next_live(&q->acks, q->recount_at);
         if (q->recount_at >= q->recount_end) {
@@ -42,7 +41,7 @@ static bool recount(struct queue *q)
             break;
         }
         if ((err = queue_reader_find(&r, q, q->recount_at, 64 << 10, true, &record, &cold)) != 0 ||
-            (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
+            (err = queue_message_read(&record, &m)) != 0)
             break;
         bytes += m.body.len;
         q->recount_at++;

@@ -40,14 +40,15 @@ static int apply(struct queue *q, const struct record *record, struct replayed_b
         return err;
     switch (e.kind) {
     case EFFECT_QUEUE_MESSAGE:
-        if ((err = queue_message_decode(e.value, &m)) != 0)
+        if ((err = queue_message_read(record, &m)) != 0)
             return err;
         ackmap_add_live(&q->acks, record->offset);
         b->messages++;
         q->had_priority |= m.priority != 0;
         if (m.expire_at_ms > record->timestamp)
             queue_note_expiry(q, record->offset, m.expire_at_ms, m.body.len);
-        q->average_size = (uint32_t)MIN_OF(m.body.len, 1u << 20) + 64;
+        q->average_size = queue_record_size(m.body.len, m.shared);
+        q->bytes_since += body_ref_weight(m.shared);
         return 0;
     case EFFECT_QUEUE_ACK:
         err = apply_ack(q, b->acks);

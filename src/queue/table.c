@@ -284,6 +284,7 @@ void queue_table_free(struct queue_table *t)
     }
     buf_fini(&t->window);
     buf_fini(&t->scratch);
+    map_fini(&t->carried_bodies);
     buf_fini(&t->losses);
     mem_free(t->buckets);
     mem_free((char *)t->options.data_dir);

@@ -39,16 +39,31 @@ static void deliver_to(struct queue *q, struct queue_consumer *c, bool no_ack, i
     }
 }
 
-/* The key of a message's effect tells nothing but its kind. */
-static inline int read_message(const struct record *record, struct queue_message_view *ret)
+static bool has_body(const struct queue *q, struct body_ref ref)
 {
-    struct effect e;
-    int err;
+    struct shared_body *body = shared_body_get(q->table->options.store, ref);
+    bool has = body != NULL && shared_body_has_file(body);
 
-    if (GM_LIKELY(record->key.len >= 2 && record->key.data[0] == EFFECT_QUEUE_MESSAGE))
-        return queue_message_decode(record->value, ret);
-    err = effect_read(record, &e);
-    return err != 0 ? err : ERR_CORRUPT;
+    shared_body_release(body);
+    return has;
+}
+
+/* A reader that can wait for a background thread loads a cold body itself only after that thread has failed. */
+static int load_body(struct queue_reader *r, struct queue *q, struct queue_take *take, struct queue_message_view *m)
+{
+    bool may_wait = take->long_apart ? queue_copy_is_body(take->copy, m->shared) : take->read_cold && take->count == 0;
+
+    if (take->wants_references && has_body(q, m->shared))
+        return 0;
+    return queue_reader_load_body(r, q, m, may_wait, &take->cold);
+}
+
+/* The copy that a delivery's body can be sent from without copying it again, or NULL. */
+static struct queue_copy *copy_with_body(const struct queue_reader *r, const struct queue_message_view *m)
+{
+    if (GM_UNLIKELY(m->shared.size != 0))
+        return m->body.data != NULL && m->body.len >= QUEUE_SHARED_BY_REFERENCE ? r->body : NULL;
+    return r->copied && m->body.len >= QUEUE_LONG ? r->copy : NULL;
 }
 
 static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uint32_t max,
@@ -101,6 +116,16 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         }
         err = queue_reader_find(&r, q, offset, want, read_cold, &record, &take->cold);
         read_cold = false; /* what was warmed was the first span */
+        if (err == 0)
+            err = queue_message_read(&record, &m);
+        if (err == 0 && (m.expire_at_ms >= 0 || q->spec.message_ttl_ms >= 0) && queue_expiry_of(q, &n.entry, &record, &m) <= now_ms) {
+            queue_next_take(q, &n);
+            q->ready_bytes -= MIN_OF(q->ready_bytes, m.body.len);
+            queue_expired(q, offset);
+            continue;
+        }
+        if (err == 0 && GM_UNLIKELY(m.shared.size != 0))
+            err = load_body(&r, q, take, &m);
         if (err == ERR_AGAIN) {
             if (c != NULL) {
                 q->waiter = c;
@@ -118,15 +143,9 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
             }
             break;
         }
-        if (err != 0 || (err = read_message(&record, &m)) != 0) {
+        if (err != 0) {
             q->failed = err;
             break;
-        }
-        if ((m.expire_at_ms >= 0 || q->spec.message_ttl_ms >= 0) && queue_expiry_of(q, &n.entry, &record, &m) <= now_ms) {
-            queue_next_take(q, &n);
-            q->ready_bytes -= MIN_OF(q->ready_bytes, m.body.len);
-            queue_expired(q, offset);
-            continue;
         }
         d.redelivered = (n.entry.offset_flags & QUEUE_HANDLE_REDELIVERED) != 0 || offset < q->redeliver_below;
         if (d.redelivered && before == 0)
@@ -140,7 +159,8 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         d.routing_key = m.routing_key;
         d.properties = m.properties;
         d.body = m.body;
-        d.copy = r.copied ? take->copy : NULL;
+        d.copy = copy_with_body(&r, &m);
+        d.shared = m.body.data == NULL ? m.shared : (struct body_ref){0};
         d.delivery_count = before;
         d.returns = d.failures = 0;
         if (GM_UNLIKELY(d.redelivered) && q->spec.counts_returns)
@@ -160,7 +180,7 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         q->redelivered += d.redelivered;
         deliver_to(q, c, no_ack, offset, (uint32_t)m.body.len);
     }
-    take->copy_left = r.copied && (refused || r.records.left != 0 || r.at < r.len);
+    take->copy_left = (r.copied && (refused || r.records.left != 0 || r.at < r.len)) || (refused && r.body != NULL);
     queue_reader_save(&r, q);
     queue_reader_close(&r);
     if (q->table->window.cap > (1u << 20))

@@ -11,7 +11,8 @@
  *               was trimmed; a filler (log/topic_compaction.h) covers settled messages removed from the middle
  *             2 a checkpoint (checkpoint.c): live offsets, possibly delivered offsets, and the
  *               sequence numbers of forwarding nodes
- *             3 be64 queue_began_at */
+ *             3 be64 queue_began_at
+ *             4 the reference and bytes of a shared body, before the first batch that refers to it (level 15) */
 #include "base/diag.h"
 #include "log/topic_compaction.h"
 #include "log/pager.h"
@@ -19,7 +20,7 @@
 
 #define READ_BYTES (256u << 10)
 
-enum { PIECE_LOG = 1, PIECE_STATE, PIECE_ORIGIN };
+enum { PIECE_LOG = 1, PIECE_STATE, PIECE_ORIGIN, PIECE_BODY };
 
 struct queue_shelved {
     struct list node; /* table->shelf, under its mutex */
@@ -124,12 +125,46 @@ static int64_t put_filler(struct buf *out, uint64_t id, int64_t from, struct sli
     return from + count;
 }
 
-static int put_span(int64_t *from, uint64_t id, const struct log_span *span, struct buf *out)
+static int put_body(struct queue_table *t, uint64_t id, struct body_ref ref, struct buf *out)
+{
+    struct shared_body *body = shared_body_get(t->options.store, ref);
+    uint8_t encoded[BODY_REF_SIZE];
+    size_t before = out->len;
+    int err;
+
+    buf_put_be64(out, id);
+    buf_put_u8(out, PIECE_BODY);
+    buf_put_uvarint(out, BODY_REF_SIZE + (uint64_t)ref.size);
+    buf_put_slice(out, body_ref_encode(ref, encoded));
+    err = body == NULL ? ERR_CORRUPT : shared_body_read(body, 0, ref.size, out);
+    shared_body_release(body);
+    if (err != 0)
+        out->len = before;
+    else
+        (void)map_insert(&t->carried_bodies, ref.id, sizeof(struct map_slot));
+    return err;
+}
+
+static int put_new_bodies(struct queue_table *t, uint64_t id, struct slice batches, struct buf *out)
+{
+    struct body_ref_iter it;
+    struct body_ref ref;
+    int err = 0;
+
+    for (body_ref_iter_init(&it, batches); err == 0 && body_ref_iter_next(&it, &ref);)
+        if (map_lookup(&t->carried_bodies, ref.id) == NULL)
+            err = put_body(t, id, ref, out);
+    return err;
+}
+
+static int put_span(struct queue_table *t, int64_t *from, uint64_t id, const struct log_span *span, struct buf *out)
 {
     struct buf paged = {0};
     int err = span->data == NULL ? log_span_copy(span, &paged) : 0;
     struct slice batches = slice_of(span->data == NULL ? paged.data : span->data, span->len);
 
+    if (err == 0)
+        err = put_new_bodies(t, id, batches, out);
     if (err == 0) {
         while (*from < span->base)
             *from = put_filler(out, id, *from, batches);
@@ -141,19 +176,19 @@ static int put_span(int64_t *from, uint64_t id, const struct log_span *span, str
 }
 
 /* Returns true once the whole log has been written. */
-static bool put_log(int64_t *from, uint64_t id, struct log *log, size_t max, struct buf *out)
+static bool put_log(struct queue_table *t, int64_t *from, uint64_t id, struct log *log, size_t max, struct buf *out)
 {
     while (out->len < max) {
+        size_t read_bytes = log_has_body_refs(log) ? 1 : MIN_OF(READ_BYTES, max - out->len); /* 1: one batch */
         struct log_span span;
         int err;
 
         *from = MAX_OF(*from, log_start(log));
         if (*from >= log_end(log))
             return true;
-        if (log_read(log, *from, log_end(log), MIN_OF(READ_BYTES, max - out->len), false, &span) != 0 ||
-            span.len == 0)
+        if (log_read(log, *from, log_end(log), read_bytes, false, &span) != 0 || span.len == 0)
             return true; /* skip a failed log */
-        err = put_span(from, id, &span, out);
+        err = put_span(t, from, id, &span, out);
         log_span_release(&span);
         if (err != 0)
             return true;
@@ -168,7 +203,7 @@ static bool put_queue(struct queue *q, size_t max, bool last, struct buf *out)
     (void)queue_flush(q);
     if (!needs_handover(q) || q->carry_from == INT64_MAX)
         return true;
-    if (!put_log(&q->carry_from, q->spec.id, q->log, max, out))
+    if (!put_log(q->table, &q->carry_from, q->spec.id, q->log, max, out))
         return false;
     if (last) {
         encode_state(q, &state);
@@ -181,11 +216,11 @@ static bool put_queue(struct queue *q, size_t max, bool last, struct buf *out)
 }
 
 /* Like put_queue, for a queue that has not been opened since it was received. */
-static bool put_shelved(struct queue_shelved *s, size_t max, bool last, struct buf *out)
+static bool put_shelved(struct queue_table *t, struct queue_shelved *s, size_t max, bool last, struct buf *out)
 {
     if (s->state.len == 0 || s->carry_from == INT64_MAX)
         return true;
-    if (s->log != NULL && !put_log(&s->carry_from, s->id, s->log, max, out))
+    if (s->log != NULL && !put_log(t, &s->carry_from, s->id, s->log, max, out))
         return false;
     if (last) {
         put_origin(out, s->id, s->began_at);
@@ -199,6 +234,8 @@ bool queue_carry(struct queue_table *t, bool first, bool last, size_t max, struc
 {
     bool all = true;
 
+    if (first)
+        map_fini(&t->carried_bodies);
     for (uint32_t i = 0; i < t->bucket_count && (all || first); i++)
         for (struct queue *q = t->buckets[i]; q != NULL; q = q->hash_next) {
             if (q->on_disk || q->spec.exclusive || q->failed != 0)
@@ -213,9 +250,11 @@ bool queue_carry(struct queue_table *t, bool first, bool last, size_t max, struc
 
         if (first)
             s->carry_from = 0;
-        all = all && put_shelved(s, max, last, out);
+        all = all && put_shelved(t, s, max, last, out);
     }
     mutex_unlock(&t->shelf_mutex);
+    if (all && last)
+        map_fini(&t->carried_bodies);
     return !all;
 }
 
@@ -287,9 +326,20 @@ static int receive_log(struct queue_table *t, struct queue_shelved *s, struct sl
     return err != 0 ? err : log_append_replica(s->log, batches.data, batches.len, &end);
 }
 
+static int receive_body(struct queue_table *t, struct slice piece, struct body_set *received)
+{
+    struct body_ref ref = body_ref_decode(slice_of(piece.data, MIN_OF(piece.len, (size_t)BODY_REF_SIZE)));
+    struct shared_body *body = ref.size == 0 ? NULL : body_set_add(received, t->options.store, ref);
+
+    if (body == NULL)
+        return ERR_MALFORMED;
+    return shared_body_put(body, slice_of(piece.data + BODY_REF_SIZE, piece.len - BODY_REF_SIZE));
+}
+
 int queue_carried(struct queue_table *t, struct slice pieces)
 {
     struct reader r = reader_of(pieces);
+    struct body_set bodies = {0};
     int err = 0;
 
     mutex_lock(&t->shelf_mutex);
@@ -299,7 +349,7 @@ int queue_carried(struct queue_table *t, struct slice pieces)
         struct slice bytes = reader_lslice(&r);
         struct queue_shelved *s;
 
-        if (r.bad || (what != PIECE_LOG && what != PIECE_STATE && (what != PIECE_ORIGIN || bytes.len != 8))) {
+        if (r.bad || what < PIECE_LOG || what > PIECE_BODY || (what == PIECE_ORIGIN && bytes.len != 8)) {
             err = ERR_MALFORMED;
             break;
         }
@@ -308,6 +358,8 @@ int queue_carried(struct queue_table *t, struct slice pieces)
             s = shelved_new(t, id);
         if (what == PIECE_LOG) {
             err = receive_log(t, s, bytes);
+        } else if (what == PIECE_BODY) {
+            err = receive_body(t, bytes, &bodies);
         } else if (what == PIECE_ORIGIN) {
             s->began_at = (int64_t)be64_get(bytes.data);
         } else {
@@ -316,6 +368,7 @@ int queue_carried(struct queue_table *t, struct slice pieces)
         }
     }
     mutex_unlock(&t->shelf_mutex);
+    body_set_fini(&bodies);
     return err;
 }
 
