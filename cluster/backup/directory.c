@@ -60,8 +60,8 @@ static struct name name_of(const struct backup_log *l, const struct backup_piece
 {
     struct name name;
 
-    snprintf(name.text, sizeof(name.text), "%c-%016llx-%c-%016llx-%016llx-%08x", "mqt"[l->kind],
-             (unsigned long long)l -> id, p -> role == PIECE_STATE ? 's' : 'l', (unsigned long long)p->base,
+    snprintf(name.text, sizeof(name.text), "%c-%016llx-%c-%016llx-%016llx-%08x", "mqtb"[l->kind],
+             (unsigned long long)l->id, "lsb"[p->role], (unsigned long long)p->base,
              (unsigned long long)p->bytes, p->crc);
     return name;
 }
@@ -335,6 +335,7 @@ int folder_load(struct backup_folder *f, struct buf *why, struct manifest *ret)
 }
 
 struct reading {
+    const struct manifest *manifest;
     const struct backup_log *log;
     const struct backup_piece *piece;
     folder_chunk_fn *fn;
@@ -352,6 +353,17 @@ static int corrupt(struct reading *r, const char *defect)
     return ERR_CORRUPT;
 }
 
+static bool has_bodies_of(const struct manifest *m, struct slice batch)
+{
+    struct body_ref_iter it;
+    struct body_ref ref;
+
+    for (body_ref_iter_init(&it, batch); body_ref_iter_next(&it, &ref);)
+        if (manifest_find_body(m, ref) == NULL)
+            return false;
+    return true;
+}
+
 /* Verifies the complete batches in the window and sets *ret to their length. */
 static int check_batches(struct reading *r, size_t *ret)
 {
@@ -363,6 +375,8 @@ static int check_batches(struct reading *r, size_t *ret)
            h.length <= r->window.len - at) {
         if (h.base_offset != r->next || !batch_crc_ok(r->window.data + at, &h))
             return corrupt(r, "a batch is corrupt");
+        if (r->log->kind == LOG_QUEUE && !has_bodies_of(r->manifest, slice_of(r->window.data + at, h.length)))
+            return corrupt(r, "a message body that it refers to is missing");
         r->next += (int64_t)h.last_offset_delta + 1;
         at += h.length;
     }
@@ -427,6 +441,7 @@ static int read_piece(struct reading *r, const struct manifest *m, int fd, uint6
     const struct backup_piece *p = r->piece;
     int err;
 
+    r->manifest = m;
     r->next = p->base;
     err = size == p->bytes ? read_chunks(r, fd) : corrupt(r, "its size has changed");
     if (err == 0 && r->crc != p->crc)
@@ -446,8 +461,11 @@ static void describe_piece(const struct backup_log *l, const struct backup_piece
 {
     static const char *const logs[] = {"keys", "a queue", "a topic"};
 
-    buf_printf(why, "%s of %s in partition %u", p->role == PIECE_STATE ? "the state" : "a segment",
-               logs[l->kind], l->partition);
+    if (l->kind == BACKUP_BODY)
+        buf_put_str(why, "a message body");
+    else
+        buf_printf(why, "%s of %s in partition %u", p->role == PIECE_STATE ? "the state" : "a segment",
+                   logs[l->kind], l->partition);
 }
 
 int folder_read(struct backup_folder *f, const struct manifest *m, const struct backup_log *l,
@@ -474,6 +492,20 @@ int folder_read(struct backup_folder *f, const struct manifest *m, const struct 
         buf_printf(why, "): %s", r.defect);
     }
     return err;
+}
+
+static int append_to_buf(void *out, struct slice bytes)
+{
+    buf_put_slice(out, bytes);
+    return 0;
+}
+
+int folder_read_body(struct backup_folder *f, const struct manifest *m, struct body_ref ref, struct buf *out,
+                     struct buf *why)
+{
+    const struct backup_log *l = manifest_find_body(m, ref);
+
+    return l == NULL ? ERR_CORRUPT : folder_read(f, m, l, &m->pieces[l->first], append_to_buf, out, why);
 }
 
 /* ---- writing ---- */

@@ -1,4 +1,4 @@
-/* Reads and writes a backup directory. A piece is one segment, snapshot or other state file of a log.
+/* Reads and writes a backup directory. A piece is a log's segment or state file, or a shared body.
  *
  *     manifest      replaced atomically, once all the pieces it lists are durable
  *     pieces/<kind>-<log id>-<role>-<base>-<bytes>-<CRC32C>     in hex; immutable under this name
@@ -31,6 +31,9 @@ typedef int folder_chunk_fn(void *arg, struct slice bytes);
  * is complete. Returns ERR_CORRUPT, or the error of `fn` with no text in `why`. */
 int folder_read(struct backup_folder *f, const struct manifest *m, const struct backup_log *l,
                 const struct backup_piece *p, folder_chunk_fn *fn, void *arg, struct buf *why);
+/* Appends a shared body to `out`. It may be called from a folder_chunk_fn. */
+int folder_read_body(struct backup_folder *f, const struct manifest *m, struct body_ref ref, struct buf *out,
+                     struct buf *why);
 /* Checks a snapshot or checkpoint by its own checksums; `fn` gets the blocks of a snapshot. */
 bool backup_state_is_valid(int fd, const uint8_t cluster_id[16], const struct backup_log *l,
                            const struct backup_piece *p, folder_chunk_fn *fn, void *arg);

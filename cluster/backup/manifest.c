@@ -31,6 +31,7 @@ void manifest_fini(struct manifest *m)
 void manifest_add_log(struct manifest *m, const struct backup_log *l)
 {
     VEC_RESERVE(m->logs, m->log_count, m->log_cap, 64);
+    m->has_bodies |= l->kind == BACKUP_BODY;
     m->logs[m->log_count] = *l;
     m->logs[m->log_count].first = m->piece_count;
     m->logs[m->log_count].senders_at = m->senders.len;
@@ -67,8 +68,30 @@ static int compare_logs(const void *left, const void *right)
 
 void manifest_sort(struct manifest *m)
 {
-    if (m->log_count != 0)
-        qsort(m->logs, m->log_count, sizeof(*m->logs), compare_logs);
+    size_t kept = 1;
+
+    if (m->log_count == 0)
+        return;
+    qsort(m->logs, m->log_count, sizeof(*m->logs), compare_logs);
+    for (size_t i = 1; i < m->log_count; i++) {
+        if (m->logs[i].kind != BACKUP_BODY || compare_logs(&m->logs[kept - 1], &m->logs[i]) != 0)
+            m->logs[kept++] = m->logs[i];
+    }
+    m->log_count = kept;
+}
+
+void manifest_add_body(struct manifest *m, struct body_ref ref, uint32_t partition, uint64_t file)
+{
+    manifest_add_log(m, &(struct backup_log){.kind = BACKUP_BODY, .id = ref.id, .partition = partition});
+    manifest_add_piece(m, &(struct backup_piece){
+                              .role = PIECE_BODY, .bytes = ref.size, .crc = ref.crc, .has_crc = true, .file = file});
+}
+
+const struct backup_log *manifest_find_body(const struct manifest *m, struct body_ref ref)
+{
+    const struct backup_log *l = manifest_find(m, BACKUP_BODY, ref.id);
+
+    return l != NULL && m->pieces[l->first].bytes == ref.size && m->pieces[l->first].crc == ref.crc ? l : NULL;
 }
 
 const struct backup_log *manifest_find(const struct manifest *m, enum log_kind kind, uint64_t id)
@@ -78,12 +101,22 @@ const struct backup_log *manifest_find(const struct manifest *m, enum log_kind k
     return m->log_count == 0 ? NULL : bsearch(&key, m->logs, m->log_count, sizeof(key), compare_logs);
 }
 
+size_t manifest_piece_count(const struct manifest *m)
+{
+    size_t count = 0;
+
+    for (size_t k = 0; k < m->log_count; k++)
+        count += m->logs[k].count;
+    return count;
+}
+
 uint64_t manifest_bytes(const struct manifest *m)
 {
     uint64_t bytes = 0;
 
-    for (size_t i = 0; i < m->piece_count; i++)
-        bytes += m->pieces[i].bytes;
+    for (size_t k = 0; k < m->log_count; k++)
+        for (size_t i = 0; i < m->logs[k].count; i++)
+            bytes += m->pieces[m->logs[k].first + i].bytes;
     return bytes;
 }
 
@@ -118,7 +151,7 @@ bool manifest_is_complete(const struct manifest *m)
 
 static uint32_t version_of(const struct manifest *m)
 {
-    return m->remote.len != 0 ? 3 : m->senders.len != 0 ? 2 : 1;
+    return m->remote.len != 0 || m->has_bodies ? 3 : m->senders.len != 0 ? 2 : 1;
 }
 
 static void put_log(const struct manifest *m, const struct backup_log *l, bool sources, struct buf *out)
@@ -175,7 +208,7 @@ static uint64_t read_below(struct reader *r, uint64_t limit)
 
 static void read_piece(struct reader *r, bool sources, struct manifest *m)
 {
-    struct backup_piece p = {.role = (enum piece_role)read_below(r, PIECE_STATE + 1), .has_crc = true};
+    struct backup_piece p = {.role = (enum piece_role)read_below(r, PIECE_BODY + 1), .has_crc = true};
 
     p.base = (int64_t)read_below(r, NUMBER_MAX);
     p.next = (int64_t)read_below(r, NUMBER_MAX);
@@ -197,6 +230,8 @@ static bool is_consistent(const struct manifest *m, const struct backup_log *l)
     int64_t snapshot = states != 0 ? m->pieces[l->first].base : 0;
     bool holes = l->kind == LOG_QUEUE;
 
+    if (l->kind == BACKUP_BODY)
+        return l->count == 1 && m->pieces[l->first].role == PIECE_BODY;
     if (l->start > l->end || (!holes && at > l->start))
         return false;
     if (l->kind == LOG_MAIN && (l->id != l->partition || snapshot < l->start || snapshot > l->end))
@@ -213,7 +248,7 @@ static bool is_consistent(const struct manifest *m, const struct backup_log *l)
 
 static void read_log(struct reader *r, bool sources, struct manifest *m)
 {
-    struct backup_log l = {.kind = (enum log_kind)read_below(r, LOG_TOPIC + 1)};
+    struct backup_log l = {.kind = (enum log_kind)read_below(r, BACKUP_BODY + 1)};
 
     l.id = reader_uvarint(r);
     l.partition = (uint32_t)read_below(r, m->partitions);

@@ -1,7 +1,7 @@
 /* Encodes and decodes a backup manifest: the topology, and the pieces (files) of each log. No I/O.
  *
  *    8  "GMBACKUP"
- *    4  version: 1, 2 with senders (level 6), or 3 with remote records (level 15).
+ *    4  version: 1, 2 with senders (level 6), or 3 with remote records or shared bodies (level 15).
  *       Later builds read it; a new format gets a new number
  *    4  the cluster's feature level, which all embedded formats conform to (rule 10)
  *   16  cluster id
@@ -15,13 +15,18 @@
  *       version 3: lslice remote records (remote_records.h)
  *    4  CRC32C of all preceding bytes
  *
+ * A shared body (log/shared_body.h) is listed like a log of the kind BACKUP_BODY, with the body's id and one
+ * piece. Its partition only names the node that it came from.
+ *
  * File names are not stored; they are derived from these numbers. */
 #ifndef GM_CLUSTER_BACKUP_MANIFEST_H
 #define GM_CLUSTER_BACKUP_MANIFEST_H
 
+#include "log/body_ref.h"
 #include "log/log.h"
 
 #define MANIFEST_VERSION 3
+#define BACKUP_BODY ((enum log_kind)(LOG_TOPIC + 1))
 
 /* These values are stored on disk, like those of enum log_kind. */
 enum piece_role {
@@ -30,6 +35,7 @@ enum piece_role {
      * partition's producer state (where `base` only distinguishes files). At most one, before the
      * segments. */
     PIECE_STATE,
+    PIECE_BODY,
 };
 
 struct backup_piece {
@@ -60,6 +66,7 @@ struct manifest {
     const char *location;        /* not stored: the URL, if it was loaded from a bucket */
     struct backup_log *logs;     /* owned */
     struct backup_piece *pieces; /* owned */
+    bool has_bodies;
     size_t log_count, log_cap, piece_count, piece_cap;
 };
 
@@ -72,8 +79,11 @@ void manifest_add_piece(struct manifest *m, const struct backup_piece *p);
 /* Adds a log of `from` with its senders and pieces. */
 void manifest_copy_log(struct manifest *m, const struct manifest *from, const struct backup_log *l);
 void manifest_merge(struct manifest *m, const struct manifest *from); /* copies all its logs, and sorts */
-void manifest_sort(struct manifest *m);
+void manifest_sort(struct manifest *m); /* also drops repeated bodies */
+void manifest_add_body(struct manifest *m, struct body_ref ref, uint32_t partition, uint64_t file);
+const struct backup_log *manifest_find_body(const struct manifest *m, struct body_ref ref);
 const struct backup_log *manifest_find(const struct manifest *m, enum log_kind kind, uint64_t id);
+size_t manifest_piece_count(const struct manifest *m);
 uint64_t manifest_bytes(const struct manifest *m); /* of all pieces */
 /* Whether every partition is present and no log is duplicated. The manifest must be sorted. */
 bool manifest_is_complete(const struct manifest *m);

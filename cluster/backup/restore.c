@@ -26,6 +26,7 @@
 #include "cluster/topology/from_backup.h"
 #include "cluster/topology/slot_map.h"
 #include "kv/snapshot_cluster_id.h"
+#include "log/shared_body.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "partition/partition.h"
@@ -46,7 +47,7 @@ struct restore {
     int err;
     /* the current log */
     struct log *log;
-    bool purged;
+    bool is_queue, purged;
     int state_fd;
     uint64_t state_pos;
 };
@@ -61,16 +62,45 @@ static int add_progress(void *arg, struct slice bytes)
     return 0;
 }
 
+static int write_bodies(struct restore *r, struct slice batches, struct body_set *held)
+{
+    struct body_ref_iter it;
+    struct body_ref ref;
+    struct buf bytes = {0};
+    int err = 0;
+
+    for (body_ref_iter_init(&it, batches); err == 0 && body_ref_iter_next(&it, &ref);) {
+        struct shared_body *body = body_set_add(held, r->store, ref);
+
+        if (body != NULL && shared_body_is_ready(body))
+            continue;
+        buf_clear(&bytes);
+        err = body == NULL ? ERR_CORRUPT
+                           : folder_read_body(r->from->folder, r->from->manifest, ref, &bytes, r->why);
+        if (err == 0)
+            err = shared_body_put(body, buf_slice(&bytes));
+        (void)add_progress(r, buf_slice(&bytes));
+    }
+    buf_fini(&bytes);
+    return err;
+}
+
 static int append_chunk(void *arg, struct slice batches)
 {
     struct restore *r = arg;
+    struct body_set bodies = {0};
     int64_t end;
+    int err;
 
     if (batches.len == 0)
         return 0;
     r->purged |= batches_were_purged(batches);
     (void)add_progress(r, batches);
-    return log_append_replica(r->log, batches.data, batches.len, &end);
+    err = r->is_queue ? write_bodies(r, batches, &bodies) : 0;
+    if (err == 0)
+        err = log_append_replica(r->log, batches.data, batches.len, &end);
+    body_set_fini(&bodies);
+    return err;
 }
 
 static int write_chunk(void *arg, struct slice bytes)
@@ -179,6 +209,7 @@ static int write_log(struct restore *r, const struct backup_log *l, const char *
     for (size_t i = l->first + has_state; i < l->first + l->count; i++)
         o.segment_bytes = MAX_OF(o.segment_bytes, pieces[i].bytes + SEGMENT_SLACK);
     r->log = NULL;
+    r->is_queue = l->kind == LOG_QUEUE;
     r->purged = false;
     err = log_open(r->store, &o, &r->log);
     if (err == 0) {
@@ -334,6 +365,12 @@ int backup_verify(const struct restore_source *from, struct buf *why, struct bac
 
     if (err == 0)
         err = visit_all(&r);
+    for (size_t i = 0; i < from->manifest->log_count && err == 0; i++) {
+        const struct backup_log *l = &from->manifest->logs[i];
+
+        if (l->kind == BACKUP_BODY)
+            err = read_piece(&r, l, &from->manifest->pieces[l->first], add_progress);
+    }
     topo_state_free(&r.state);
     return err;
 }

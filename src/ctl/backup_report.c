@@ -81,7 +81,7 @@ json_t *backup_report_of(const struct manifest *m, const struct backup_contents 
         backup_report_number(report, "queues", contents->queues);
         backup_report_number(report, "users", contents->users);
     }
-    backup_report_number(report, "pieces", m->piece_count);
+    backup_report_number(report, "pieces", manifest_piece_count(m));
     backup_report_number(report, "total_bytes", manifest_bytes(m));
     report_offline_topics(m, report);
     return report;

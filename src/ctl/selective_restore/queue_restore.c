@@ -313,6 +313,23 @@ static bool publish(struct queue_restore *r, const struct queue_message_view *m)
            await_confirms(r);
 }
 
+static int publish_record(struct queue_restore *r, const struct record *record)
+{
+    struct queue_message_view m;
+    struct buf body = {0}, why = {0};
+    int err = queue_message_read(record, &m);
+
+    if (err == 0 && m.shared.size != 0) {
+        err = folder_read_body(r->backup.folder, &r->backup.manifest, m.shared, &body, &why);
+        err = backup_reader_check(err, &why, "a message body") ? 0 : ERR_CANCELLED;
+        m.body = buf_slice(&body);
+    }
+    if (err == 0 && !publish(r, &m))
+        err = ERR_CANCELLED;
+    buf_fini(&body);
+    return err;
+}
+
 static int publish_batch(void *arg, const struct batch_header *h, struct slice batch)
 {
     struct queue_restore *r = arg;
@@ -322,18 +339,8 @@ static int publish_batch(void *arg, const struct batch_header *h, struct slice b
 
     record_iter_init(&it, h, slice_of(batch.data + BATCH_HEADER_SIZE, batch.len - BATCH_HEADER_SIZE));
     while ((err = record_iter_next(&it, &record)) == 1) {
-        struct queue_message_view m;
-        struct effect e;
-
-        if (!queue_offline_is_live(r->state, record.offset))
-            continue;
-        if ((err = effect_read(&record, &e)) != 0)
-            return err;
-        if (e.kind != EFFECT_QUEUE_MESSAGE || queue_message_decode(e.value, &m) != 0 ||
-            m.routing_key.len > UINT8_MAX)
-            return ERR_CORRUPT;
-        if (!publish(r, &m))
-            return ERR_CANCELLED;
+        if (queue_offline_is_live(r->state, record.offset) && (err = publish_record(r, &record)) != 0)
+            break;
     }
     return err;
 }

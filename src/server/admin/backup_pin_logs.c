@@ -1,7 +1,9 @@
 /* Pins this node's logs for a backup; see backup_pin_logs.h.
  *
  * A log's segments are hard-linked before its checkpoint or snapshot, so that file covers every segment that
- * was already deleted. The log's end offset is read last, so the file is not ahead of it. */
+ * was already deleted. The log's end offset is read last, so the file is not ahead of it.
+ *
+ * No shared body is deleted from before the first link until the end, when all of them are linked. */
 #include "server/admin/backup_pin_logs.h"
 
 #include <stdlib.h>
@@ -19,6 +21,7 @@
 #include "cluster/topology/topic_move.h"
 #include "cluster/topology/state.h"
 #include "server/shovel/shovel.h"
+#include "log/shared_body.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "log/trimmed_producers.h"
 #include "partition/backup_pause.h"
@@ -36,6 +39,11 @@ struct entry {
     bool deleted; /* before the backup point */
 };
 
+struct pinned_body {
+    struct body_ref ref;
+    uint64_t file;
+};
+
 struct backup_point {
     struct server *server;
     struct log_pins *files; /* owned */
@@ -47,7 +55,8 @@ struct backup_point {
     uint64_t listed_index;     /* index of the view that the entries come from */
     uint64_t index;            /* index of the view in the manifest */
     uint64_t topic_move_index; /* when the logs were first listed */
-    bool begun;
+    bool begun, bodies_are_frozen;
+    struct buf bodies; /* of struct pinned_body */
     struct manifest manifest;
 };
 
@@ -285,6 +294,8 @@ int backup_point_new(struct server *s, uint64_t name, struct buf *why, struct ba
     int err = log_pins_new(s->logs, name, &c->files);
 
     c->server = s;
+    shared_bodies_freeze(s->logs);
+    c->bodies_are_frozen = true;
     c->manifest.partitions = topology_pin(s->topology)->total_partitions;
     c->topic_move_index = topology_view(s->topology)->topic_move_index;
     topology_unpin(s->topology);
@@ -314,10 +325,19 @@ static void drop_entries(struct backup_point *c)
     manifest_fini(&c->manifest);
 }
 
+static void thaw_bodies(struct backup_point *c)
+{
+    if (c->bodies_are_frozen)
+        shared_bodies_thaw(c->server->logs);
+    c->bodies_are_frozen = false;
+}
+
 void backup_point_free(struct backup_point *c)
 {
     if (c == NULL)
         return;
+    thaw_bodies(c);
+    buf_fini(&c->bodies);
     drop_entries(c);
     log_pins_free(c->files);
     mem_free(c->led);
@@ -411,10 +431,41 @@ static void list_log(struct manifest *m, const struct entry *e)
     }
 }
 
+/* A missing body is left out. If a segment refers to it, gomsgctl rejects that segment. */
+static int pin_bodies(struct backup_point *c, struct buf *why)
+{
+    struct body_set all = {0};
+    int err = 0;
+
+    if (c->led_count != 0)
+        shared_bodies_list(c->server->logs, &all);
+    for (uint32_t i = 0; i < all.count && err == 0; i++) {
+        const struct body_ref ref = shared_body_ref(all.items[i]);
+        char path[SHARED_BODY_PATH_SIZE];
+        struct pinned_file f;
+
+        err = log_pins_add(c->files, shared_body_path(ref, path), &f);
+        if (err == 0 && f.bytes == ref.size) {
+            manifest_add_body(&c->manifest, ref, c->led[0], f.number);
+            buf_put(&c->bodies, &(struct pinned_body){ref, f.number}, sizeof(struct pinned_body));
+        } else if (err == 0 || err == ERR_NOT_FOUND) {
+            (void)shared_body_verify(all.items[i]);
+            err = 0;
+        } else {
+            buf_printf(why, "%s cannot be linked: %s", path, err_text(err));
+        }
+    }
+    body_set_fini(&all);
+    thaw_bodies(c);
+    return err;
+}
+
 int backup_point_finish(struct backup_point *c, struct buf *why, struct buf *out, uint64_t *ret_index)
 {
     int err = await_commit(c, why);
 
+    if (err == 0)
+        err = pin_bodies(c, why);
     if (err != 0)
         return err;
     for (size_t i = 0; i < c->count; i++) {
@@ -517,8 +568,22 @@ static bool check_state(const struct backup_point *c, const struct entry *e)
     return corrupt;
 }
 
+static bool check_body(const struct backup_point *c, struct body_ref ref)
+{
+    struct shared_body *body = shared_body_get(c->server->logs, ref);
+    bool corrupt = body != NULL && shared_body_has_file(body) && shared_body_verify(body) == ERR_CORRUPT;
+
+    shared_body_release(body);
+    return corrupt;
+}
+
 bool backup_point_check(const struct backup_point *c, uint64_t file)
 {
+    const struct pinned_body *bodies = (const struct pinned_body *)c->bodies.data;
+
+    for (size_t i = 0; i < c->bodies.len / sizeof(*bodies); i++)
+        if (bodies[i].file == file)
+            return check_body(c, bodies[i].ref);
     for (size_t i = 0; i < c->count; i++) {
         const struct entry *e = &c->entries[i];
 
