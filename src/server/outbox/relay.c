@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "base/memory_budget.h"
 #include "base/partition_array.h"
 #include "metrics/metrics.h"
 #include "partition/pause.h"
@@ -26,6 +27,7 @@ enum {
     CALL_MS = 30000,
     BATCH_BYTES = 256 << 10,
     IN_FLIGHT_MAX = 16 << 20, /* above this, a batch has one message */
+    SMALL_REQUEST = 4 << 10,  /* ... and a larger request waits */
 };
 
 struct relay {
@@ -48,6 +50,7 @@ struct relay_task {
     uint32_t partition;
     bool exclusive;
     bool read_cold;
+    bool awaits_room;  /* its request is large, and too many bytes are in flight */
     bool rejected;     /* the last delivery failed */
     bool saw_deletion; /* of its source; earlier failures no longer count */
     struct backoff retry;
@@ -102,10 +105,34 @@ static void task_free(struct relay_task *task)
     mem_free(task);
 }
 
+static bool is_crowded(const struct relay *relay)
+{
+    uint64_t share = budget_limit() / 16 / workers_client_count(relay->front->o.workers);
+
+    return relay->in_flight_bytes > (share == 0 ? IN_FLIGHT_MAX : MIN_OF(share, (uint64_t)IN_FLIGHT_MAX));
+}
+
+/* Counts the task's request as in flight. False: the task must retry later, because one message for thousands
+ * of targets would otherwise be in memory once for each. */
+static bool admit_request(struct relay_task *task)
+{
+    task->awaits_room = task->request.len > SMALL_REQUEST && is_crowded(task->relay);
+    task->in_flight_bytes = task->awaits_room ? 0 : task->request.len;
+    task->relay->in_flight_bytes += task->in_flight_bytes;
+    return !task->awaits_room;
+}
+
+static void retry_later(struct relay_task *task);
+
 static void backoff_expired(struct worker *w, struct io_timer *t)
 {
+    struct relay_task *task = CONTAINER_OF(t, struct relay_task, timer);
+
     (void)w;
-    make_ready(CONTAINER_OF(t, struct relay_task, timer));
+    if (task->awaits_room && is_crowded(task->relay))
+        retry_later(task);
+    else
+        make_ready(task);
 }
 
 static void dormancy_expired(struct worker *w, struct io_timer *t)
@@ -353,7 +380,7 @@ static void deliver_from_queue(struct relay_task *task, struct queue *q, struct 
         task->saw_deletion = true;
         task->rejected = false;
     }
-    p.max_bytes = task->rejected || relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : BATCH_BYTES;
+    p.max_bytes = task->rejected || is_crowded(relay) ? 1 : BATCH_BYTES;
     if (task->acked_end != 0)
         queue_message_batch_done(q, task->target, task->acked_end);
     if (task->rejected)
@@ -376,18 +403,14 @@ static void deliver_from_queue(struct relay_task *task, struct queue *q, struct 
     } else if (err == ERR_AGAIN) {
         drop_request(task);
         amqp_warm(relay->front, relay->worker, &p.cold, cold_read_done, task);
-    } else if (err != 0 || left < 0) {
+    } else if (err != 0 || left < 0 || !admit_request(task)) {
         log_commit_cancel(&task->commit);
         retry_later(task);
-    } else {
-        task->in_flight_bytes = task->request.len;
-        relay->in_flight_bytes += task->in_flight_bytes;
-        if (log_commit_arm(&task->commit)) {
-            send_batch(&task->commit, 0);
-        } else if (relay->front->o.bus != NULL) {
-            io_timer_init(&task->timer, watch_source);
-            io_timer_start(relay->worker, &task->timer, WATCH_MS, WATCH_MS);
-        }
+    } else if (log_commit_arm(&task->commit)) {
+        send_batch(&task->commit, 0);
+    } else if (relay->front->o.bus != NULL) {
+        io_timer_init(&task->timer, watch_source);
+        io_timer_start(relay->worker, &task->timer, WATCH_MS, WATCH_MS);
     }
 }
 
@@ -477,22 +500,17 @@ static void deliver_from_outbox(struct relay_task *task, struct partition_guard 
     if (task->rejected) /* a topic rejects a partly duplicate batch; halving finds the boundary */
         task->batch_max /= 2;
     amqp_message_batch_begin(&task->request, task->target, task->source, QUEUE_FULL_REJECTS);
-    more =
-        more && outbox_batch_read(g, task->lane, relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : task->batch_max,
-                                  &task->request);
+    more = more && outbox_batch_read(g, task->lane, is_crowded(relay) ? 1 : task->batch_max, &task->request);
     log_commit_init(&task->commit, relay->worker, send_batch);
     if (more)
         log_commit_add_synced(&task->commit, g->main, log_end(g->main));
-    if (partition_leave(g) < 0) {
+    if (partition_leave(g) < 0 || (more && !admit_request(task))) {
         log_commit_cancel(&task->commit);
         retry_later(task);
     } else if (!more) {
         task_free(task);
-    } else {
-        task->in_flight_bytes = task->request.len;
-        relay->in_flight_bytes += task->in_flight_bytes;
-        if (log_commit_arm(&task->commit))
-            send_batch(&task->commit, 0);
+    } else if (log_commit_arm(&task->commit)) {
+        send_batch(&task->commit, 0);
     }
 }
 
