@@ -3,10 +3,8 @@
  * At each new leader every attachment is made anew before the next operation is sent, telling what its client still holds: deliveries that are unsettled on the channel, and those whose settlement was sent and not answered
  * yet. Whatever the leader believed beyond that was lost on the way and is ready again. */
 #include "base/diag.h"
-#include "io/inline_mail.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/remote_private.h"
-#include "protocols/amqp/reply.h"
 #include "protocols/amqp/tx.h"
 
 #define SYNC_SETTLEMENTS_US 1000000 /* after the last one, so that much later replies do not depend on the leader */
@@ -99,7 +97,7 @@ static void drop_held(struct amqp_attachment *a)
         struct remote_delivery *d = LIST_ENTRY(n, struct remote_delivery, node);
 
         reply_status(d->aw, d->request, FORWARD_OK); /* what it held is given back with the rest */
-        mem_free(d);
+        remote_delivery_free(d);
     }
 }
 
@@ -930,12 +928,11 @@ static void write_owed(struct amqp_consumer *c)
         return;
     LIST_FOREACH (n, &a->held) {
         struct remote_delivery *d = LIST_ENTRY(n, struct remote_delivery, node);
-        struct reader r = reader_of(slice_of(d->payload + d->at, d->len - d->at));
 
-        for (; d->left > 0; d->left--) {
+        while (d->left > 0) {
             struct queue_delivery one;
 
-            forward_get_delivery(&r, &one);
+            remote_delivery_next(d, &one);
             amqp_consumer_deliver(c, &one);
         }
     }
@@ -1002,8 +999,6 @@ static void room_again(struct amqp_consumer *c)
 /* Writes what the connection takes, `*share` at most. True: all of it. */
 static bool write_delivery(struct amqp_consumer *c, struct remote_delivery *d, uint32_t *share)
 {
-    struct reader r = reader_of(slice_of(d->payload + d->at, d->len - d->at));
-
     while (d->left > 0) {
         struct queue_delivery one;
 
@@ -1023,10 +1018,8 @@ static bool write_delivery(struct amqp_consumer *c, struct remote_delivery *d, u
             return false;
         }
         *share -= !c->qc.no_ack;
-        forward_get_delivery(&r, &one);
+        remote_delivery_next(d, &one);
         amqp_consumer_deliver(c, &one);
-        d->left--;
-        d->at = (size_t)(r.p - d->payload);
     }
     return true;
 }
@@ -1054,7 +1047,7 @@ void amqp_remote_consumer_serve(struct amqp_consumer *c)
             return;
         list_remove(&d->node);
         reply_status(d->aw, d->request, FORWARD_OK);
-        mem_free(d);
+        remote_delivery_free(d);
     }
 }
 
@@ -1064,20 +1057,20 @@ void amqp_remote_consume_announced(struct amqp_consumer *c)
     amqp_remote_consumer_serve(c);
 }
 
-static void take_delivery(struct worker *w, struct mail *m)
+void attach_take_delivery(struct worker *w, struct mail *m)
 {
     struct remote_delivery *d = CONTAINER_OF(m, struct remote_delivery, mail);
     struct amqp_attachment *a = find(d->aw, d->consumer);
 
     (void)w;
     if (d->aw->left_cluster) {
-        mem_free(d);
+        remote_delivery_free(d);
         return;
     }
     if (a == NULL || a->consumer == NULL || (a->generation != d->generation && !is_owed(a))) {
         /* Of a consumer that was cancelled meanwhile: its detachment is on the way and gives them back. */
         reply_status(d->aw, d->request, a != NULL ? FORWARD_OK : FORWARD_NOT_ATTACHED);
-        mem_free(d);
+        remote_delivery_free(d);
         return;
     }
     list_push_back(&a->held, &d->node);
@@ -1085,14 +1078,14 @@ static void take_delivery(struct worker *w, struct mail *m)
         amqp_remote_consumer_serve(a->consumer);
 }
 
-static void take_gone(struct worker *w, struct mail *m)
+void attach_take_gone(struct worker *w, struct mail *m)
 {
     struct remote_delivery *d = CONTAINER_OF(m, struct remote_delivery, mail);
     struct amqp_attachment *a = find(d->aw, d->consumer);
 
     (void)w;
     if (d->aw->left_cluster) {
-        mem_free(d);
+        remote_delivery_free(d);
         return;
     }
     reply_status(d->aw, d->request, a == NULL ? FORWARD_NOT_ATTACHED : FORWARD_OK);
@@ -1104,70 +1097,7 @@ static void take_gone(struct worker *w, struct mail *m)
             remote_mark_dirty(a->remote);
         }
     }
-    mem_free(d);
-}
-
-static bool deliveries_are_sound(struct reader r, uint64_t n)
-{
-    struct queue_delivery d;
-
-    while (n-- > 0)
-        forward_get_delivery(&r, &d);
-    return forward_is_whole(&r);
-}
-
-/* On any data worker: to the worker whose consumer it is. */
-static void hand_over(struct amqp_front *f, struct bus_request *r, bool gone, struct slice payload)
-{
-    struct reader in = reader_of(payload);
-    struct remote_delivery *d;
-    uint64_t consumer = reader_be64(&in), n = 0;
-    uint32_t generation = reader_be32(&in);
-    uint8_t why = 0;
-    unsigned index = (unsigned)(consumer >> 48);
-
-    if (r == NULL)
-        return;
-    if (gone)
-        why = reader_u8(&in);
-    else
-        n = forward_get_count(&in, FORWARD_HANDLE_SIZE + 5);
-    if (in.bad || index >= workers_count(f->o.workers) || why > FORWARD_ATTACH_ANEW || (gone ? reader_left(&in) != 0 : !deliveries_are_sound(in, n))) {
-        bus_reply(f->o.bus, r, ERR_MALFORMED, SLICE_NONE);
-        return;
-    }
-    d = mem_zalloc(sizeof(*d) + reader_left(&in));
-    d->mail.deliver = gone ? take_gone : take_delivery;
-    d->aw = &f->workers[index];
-    d->request = r;
-    d->consumer = consumer;
-    d->generation = generation;
-    d->why = why;
-    d->left = n;
-    d->len = reader_left(&in);
-    memcpy(d->payload, in.p, d->len);
-    worker_post_inline(d->aw->worker, &d->mail);
-}
-
-static void on_deliver(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
-{
-    (void)from;
-    if (r == NULL)
-        amqp_reply_arrived(arg, payload);
-    else
-        hand_over(arg, r, false, payload);
-}
-
-static void on_gone(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
-{
-    (void)from;
-    hand_over(arg, r, true, payload);
-}
-
-void attach_init(struct amqp_front *f)
-{
-    bus_handle_sharded(f->o.bus, BUS_QUEUE_DELIVER, NULL, on_deliver, f);
-    bus_handle_sharded(f->o.bus, BUS_QUEUE_GONE, NULL, on_gone, f);
+    remote_delivery_free(d);
 }
 
 /* Requests that are not answered go with the bus. */
@@ -1179,7 +1109,7 @@ void attach_stop(struct amqp_remote *q)
         struct list *k;
 
         while ((k = list_pop_front(&a->held)) != NULL)
-            mem_free(LIST_ENTRY(k, struct remote_delivery, node));
+            remote_delivery_free(LIST_ENTRY(k, struct remote_delivery, node));
     }
 }
 
@@ -1196,7 +1126,7 @@ void attach_fini(struct amqp_remote *q)
         struct list *k;
 
         while ((k = list_pop_front(&a->held)) != NULL)
-            mem_free(LIST_ENTRY(k, struct remote_delivery, node));
+            remote_delivery_free(LIST_ENTRY(k, struct remote_delivery, node));
         list_remove(&a->hash);
         buf_fini(&a->left);
         mem_free(a);

@@ -34,6 +34,8 @@ void amqp_batch_free(struct amqp_batch *b)
 {
     if (b == NULL)
         return;
+    if (b->shares)
+        amqp_batch_unshare(b);
     for (uint32_t i = 0; i < b->body_count; i++)
         buf_fini(&b->bodies[i]);
     mem_free(b->publishes);
@@ -51,6 +53,8 @@ static void batch_retire(struct amqp_session *s)
     struct amqp_batch *b = s->batch;
 
     s->batch = NULL;
+    if (GM_UNLIKELY(b->shares))
+        amqp_batch_unshare(b);
     for (uint32_t i = 0; i < b->body_count; i++)
         buf_fini(&b->bodies[i]);
     if (s->aw->spare != NULL || b->publish_cap > BATCH_KEEP_PUBLISHES ||
@@ -149,6 +153,7 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
 {
     struct amqp_batch *b = amqp_batch_get(s);
     uint32_t item = b->publish_count;
+    bool is_gradual = route->count > FORWARD_AT_ONCE || (route->count > 1 && amqp_is_large_fanout(p, route->count));
 
     ARRAY_ROOM(b->publishes, b->publish_count, b->publish_cap);
     b->publishes[b->publish_count++] = *p;
@@ -156,16 +161,20 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
         b->publishes[item].held = true;
         amqp_batch_keep(b, body);
     }
+    b->publishes[item].sharers = GM_UNLIKELY(is_gradual) ? amqp_sharers(s, p, route) : 0;
+    b->publishes[item].shared = NULL;
+    b->unshared += b->publishes[item].sharers != 0;
+    b->shares |= b->unshared != 0;
     b->confirming |= p->confirm != 0;
     for (uint32_t i = 0; i < route->count; i++) {
         const struct amqp_target *t = &route->targets[i];
         struct amqp_batch_part *part;
         struct amqp_op *op;
-        bool remote = goes_elsewhere(s, b, t);
+        bool remote = t->stream || goes_elsewhere(s, b, t);
 
         s->alarms |= amqp_alarms_of(t);
-        b->forwards |= remote && (route->count > FORWARD_AT_ONCE || may_settle_in(b, t->partition));
-        if (t->stream || (remote && !b->forwards)) {
+        b->forwards |= remote && (is_gradual || (!t->stream && may_settle_in(b, t->partition)));
+        if (remote && !b->forwards) {
             bool wait = p->confirm != 0 || b->transaction;
 
             if (wait && b->round == NULL)
@@ -180,7 +189,7 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
         op = add_op(b, part, t->queue_id);
         part->commit |= !remote && (p->confirm != 0 || b->transaction) && p->persistent && route->targets[i].durable;
         op->kind = remote ? AMQP_OP_FORWARD : AMQP_OP_PUBLISH;
-        op->is_long = !remote && p->body.len >= AMQP_LONG_BODY;
+        op->is_long = !remote && amqp_publish_is_long(&b->publishes[item]);
         b->has_long |= op->is_long;
         op->filter = t->filter;
         op->item = item;
@@ -340,7 +349,8 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, struct amq
                               .properties = p->properties,
                               .blind_keys = p->blind_keys,
                               .body = &p->body,
-                              .body_count = 1,
+                              .body_count = p->shared == NULL,
+                              .shared = amqp_publish_body_ref(p),
                               .filter = NULL, /* with every member named, the compiler does not clear it first */
                               .persistent = p->persistent,
                               .died = false,
@@ -424,7 +434,7 @@ static void throttle_publisher(struct amqp_session *s, const struct amqp_batch *
         const struct queue *q;
 
         if (op->kind == AMQP_OP_PUBLISH)
-            bytes += b->publishes[op->item].properties.len + b->publishes[op->item].body.len;
+            bytes += b->publishes[op->item].properties.len + amqp_publish_share(&b->publishes[op->item]);
         if (bytes == 0 || (op->next != 0 && b->ops[op->next].queue_id == op->queue_id))
             continue;
         q = queue_find(t, op->queue_id);
@@ -743,6 +753,11 @@ int amqp_batch_flush(struct amqp_session *s)
         return ERR_PARKED;
     if (GM_UNLIKELY(b->aside != NULL) && !amqp_offload_end(b))
         return ERR_PARKED;
+    if (GM_UNLIKELY(b->unshared != 0)) {
+        batch_own(b);
+        if (amqp_batch_share(s) == ERR_PARKED)
+            return ERR_PARKED;
+    }
     while (b->done_parts < b->part_count) {
         struct amqp_batch_part *part = &b->parts[b->done_parts];
         struct partition_guard g;
@@ -801,6 +816,11 @@ int amqp_batch_flush(struct amqp_session *s)
         if (next_stretch(b, &began_us)) {
             batch_own(b);
             amqp_session_rest(s);
+            return ERR_PARKED;
+        }
+        if (GM_UNLIKELY(b->forwards) && b->done_parts < b->part_count && s->conn != NULL && amqp_remote_is_full(s->aw)) {
+            batch_own(b);
+            amqp_remote_await_room(s);
             return ERR_PARKED;
         }
     }

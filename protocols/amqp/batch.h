@@ -14,6 +14,7 @@
 #define GM_AMQP_BATCH_H
 
 #include "log/hold_replies_until_commit.h"
+#include "log/shared_body.h"
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 
@@ -38,12 +39,30 @@ struct amqp_publish {
     int err; /* of its first queue that refused it */
     uint64_t err_queue;
     struct slice blind_keys; /* the array of BCC; the batch's own bytes */
+    uint32_t sharers; /* the queues that refer to one copy of its body; 0: each gets its own. Set by the batch */
+    struct shared_body *shared; /* held by the batch, once that copy is stored */
     bool held; /* its bytes are the batch's already, and not the input's */
 };
 
 #define AMQP_LONG_BODY (1u << 20) /* from here on a background thread writes it (large_message_append.c) */
 
-enum amqp_op_kind { AMQP_OP_PUBLISH, AMQP_OP_FORWARD /* a publish to a queue of another node */, AMQP_OP_SETTLE, AMQP_OP_DONE /* forwarded */,
+static inline bool amqp_publish_is_long(const struct amqp_publish *p)
+{
+    return p->body.len >= AMQP_LONG_BODY && p->sharers == 0;
+}
+
+/* The bytes of its body that count for one of its queues. */
+static inline size_t amqp_publish_share(const struct amqp_publish *p)
+{
+    return GM_LIKELY(p->sharers == 0) ? p->body.len : p->body.len / p->sharers;
+}
+
+static inline struct body_ref amqp_publish_body_ref(const struct amqp_publish *p)
+{
+    return p->shared == NULL ? (struct body_ref){0} : shared_body_ref(p->shared);
+}
+
+enum amqp_op_kind { AMQP_OP_PUBLISH, AMQP_OP_FORWARD /* a publish to another node or a stream queue */, AMQP_OP_SETTLE, AMQP_OP_DONE /* forwarded */,
                     AMQP_OP_DEFERRED /* a publish that waits for room */ };
 
 struct amqp_op {
@@ -91,6 +110,9 @@ struct amqp_batch {
     int shortage; /* why publishes are deferred; all later ones are, too. 0: none is */
     bool has_long; /* publishes of AMQP_LONG_BODY */
     struct amqp_offload *aside; /* owned: what a background thread writes of it; NULL: nothing */
+    bool shares;       /* has publishes with sharers */
+    uint32_t unshared; /* of those, the ones whose bodies are yet to be stored */
+    struct amqp_sharing *sharing; /* owned: the job that stores them; NULL: none */
     bool forwards; /* has AMQP_OP_FORWARD: whatever comes for other nodes goes behind those */
     const struct topology *view; /* says who leads while it is gathered; borrowed until it runs; NULL: not needed yet */
     struct amqp_channel *transaction; /* publishes of its tx.commit, which waits for what is persistent; else NULL */
@@ -171,6 +193,14 @@ static inline bool amqp_batch_cannot_wait(const struct amqp_session *s)
 int amqp_offload_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g);
 /* False: it is under way. Else its publishes are marked as done, or, when it could do nothing, left as they were. */
 bool amqp_offload_end(struct amqp_batch *b);
+
+/* Shared bodies (shared_bodies.c). */
+/* Whether copies for all targets take so much memory that they must be made a few at a time. */
+bool amqp_is_large_fanout(const struct amqp_publish *p, uint32_t targets);
+uint32_t amqp_sharers(const struct amqp_session *s, const struct amqp_publish *p, const struct amqp_route *route);
+/* Stores the bodies of the session's batch, which must own its bytes. 0, or ERR_PARKED until that is done. */
+int amqp_batch_share(struct amqp_session *s);
+void amqp_batch_unshare(struct amqp_batch *b); /* releases them */
 
 struct amqp_round *amqp_round_new(struct amqp_session *s);
 /* The commit is armed, or was not needed (`waits` false): appended to the session's rounds, and those that

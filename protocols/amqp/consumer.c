@@ -214,7 +214,7 @@ void amqp_consumer_put(struct amqp_consumer *c, const struct queue_delivery *d)
         ch->sources[c->source].outstanding++;
         ch->global_outstanding++;
     }
-    if (GM_UNLIKELY(d->copy != NULL && d->body.len >= QUEUE_LONG)) {
+    if (GM_UNLIKELY(d->copy != NULL)) {
         struct buf *out = conn_out(s->conn);
         uint8_t *start = buf_reserve(out, method_size(c, d));
 

@@ -3,6 +3,9 @@
 #include "base/err.h"
 #include "protocols/amqp/deadletter/death_headers.h"
 
+#define DELIVERY_REDELIVERED 1
+#define DELIVERY_SHARED 2
+#define MESSAGE_SHARED 64
 #define MESSAGE_FILTER 128
 
 void forward_put_head(struct buf *out, const struct forward_head *h)
@@ -40,11 +43,23 @@ static void get_content(struct reader *r, struct slice *exchange, struct slice *
         r->bad = 1;
 }
 
+/* Leaves only the length of the real body in *body. */
+static struct body_ref take_reference(struct reader *r, struct slice *body)
+{
+    struct body_ref ref = body_ref_decode(*body);
+
+    r->bad |= ref.size == 0;
+    *body = slice_of(NULL, ref.size);
+    return ref;
+}
+
 void forward_put_message(struct buf *out, const struct forward_message *m)
 {
+    uint8_t ref[BODY_REF_SIZE];
+
     buf_put_u8(out, (uint8_t)((m->persistent ? QUEUE_MESSAGE_PERSISTENT : 0) | (m->expiration_ms >= 0 ? QUEUE_MESSAGE_EXPIRES : 0) |
                               (m->priority != 0 ? QUEUE_MESSAGE_PRIORITY : 0) | (m->filter != 0 ? MESSAGE_FILTER : 0) |
-                              (m->blind_keys.len != 0 ? QUEUE_MESSAGE_BLIND : 0)));
+                              (m->blind_keys.len != 0 ? QUEUE_MESSAGE_BLIND : 0) | (m->shared.size != 0 ? MESSAGE_SHARED : 0)));
     if (m->expiration_ms >= 0)
         buf_put_uvarint(out, (uint64_t)m->expiration_ms);
     if (m->priority != 0)
@@ -53,7 +68,7 @@ void forward_put_message(struct buf *out, const struct forward_message *m)
         buf_put_uvarint(out, m->filter);
     if (m->blind_keys.len != 0)
         buf_put_lslice(out, m->blind_keys);
-    put_content(out, m->exchange, m->routing_key, m->properties, m->body);
+    put_content(out, m->exchange, m->routing_key, m->properties, m->shared.size != 0 ? body_ref_encode(m->shared, ref) : m->body);
 }
 
 void forward_get_message(struct reader *r, struct forward_message *ret)
@@ -61,7 +76,7 @@ void forward_get_message(struct reader *r, struct forward_message *ret)
     uint8_t flags = reader_u8(r);
     uint64_t ms = flags & QUEUE_MESSAGE_EXPIRES ? reader_uvarint(r) : 0;
 
-    if ((flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_BLIND | MESSAGE_FILTER)) != 0 || ms > INT64_MAX / 4)
+    if ((flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_BLIND | MESSAGE_SHARED | MESSAGE_FILTER)) != 0 || ms > INT64_MAX / 4)
         r->bad = 1;
     ret->persistent = (flags & QUEUE_MESSAGE_PERSISTENT) != 0;
     ret->expiration_ms = flags & QUEUE_MESSAGE_EXPIRES ? (int64_t)ms : -1;
@@ -69,6 +84,7 @@ void forward_get_message(struct reader *r, struct forward_message *ret)
     ret->filter = flags & MESSAGE_FILTER ? reader_uvarint(r) : 0;
     ret->blind_keys = flags & QUEUE_MESSAGE_BLIND ? reader_lslice(r) : SLICE_NONE;
     get_content(r, &ret->exchange, &ret->routing_key, &ret->properties, &ret->body);
+    ret->shared = flags & MESSAGE_SHARED ? take_reference(r, &ret->body) : (struct body_ref){0};
 }
 
 void forward_put_handle(struct buf *out, const struct queue_handle *h)
@@ -86,9 +102,11 @@ void forward_get_handle(struct reader *r, struct queue_handle *ret)
 
 static bool put_delivery(void *out, const struct queue_delivery *d)
 {
+    uint8_t ref[BODY_REF_SIZE];
+
     forward_put_handle(out, &d->handle);
-    buf_put_u8(out, d->redelivered);
-    put_content(out, d->exchange, d->routing_key, d->properties, d->body);
+    buf_put_u8(out, (uint8_t)((d->redelivered ? DELIVERY_REDELIVERED : 0) | (d->shared.size != 0 ? DELIVERY_SHARED : 0)));
+    put_content(out, d->exchange, d->routing_key, d->properties, d->shared.size != 0 ? body_ref_encode(d->shared, ref) : d->body);
     return true;
 }
 
@@ -102,15 +120,17 @@ void forward_put_delivery(struct buf *out, const struct queue_delivery *d)
 
 void forward_get_delivery(struct reader *r, struct queue_delivery *ret)
 {
-    uint8_t redelivered;
+    uint8_t flags;
 
     *ret = (struct queue_delivery){0};
     forward_get_handle(r, &ret->handle);
-    redelivered = reader_u8(r);
-    if (redelivered > 1)
+    flags = reader_u8(r);
+    if ((flags & ~(DELIVERY_REDELIVERED | DELIVERY_SHARED)) != 0)
         r->bad = 1;
-    ret->redelivered = redelivered == 1;
+    ret->redelivered = (flags & DELIVERY_REDELIVERED) != 0;
     get_content(r, &ret->exchange, &ret->routing_key, &ret->properties, &ret->body);
+    if (flags & DELIVERY_SHARED)
+        ret->shared = take_reference(r, &ret->body);
 }
 
 uint64_t forward_get_count(struct reader *r, size_t least)

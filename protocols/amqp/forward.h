@@ -9,7 +9,7 @@
  *     GET        u64 consumer
  *     CONTROL    u8 what | u32 hold epoch, with FORWARD_CLOSE_IF
  *   request, leader to gateway
- *     DELIVER    u64 consumer | u32 generation | uvarint n, n x (u64 offset and flags | u32 size | u8 redelivered | content)
+ *     DELIVER    u64 consumer | u32 generation | uvarint n, n x (u64 offset and flags | u32 size | u8 flags: 1 redelivered, 2 its body is a reference (level 15) | content)
  *     GONE       u64 consumer | u32 generation | u8 why
  *   one-way, to the node of a direct reply's consumer (reply.h)
  *     DELIVER    lslice routing key | lslice properties | lslice body
@@ -20,7 +20,7 @@
  *     GET        u8 found | u32 ready | u64 offset and flags | u32 size | u8 redelivered | content
  *     CONTROL    u64 ready, or purged | u32 consumers | i32 leader epoch, to FORWARD_CLOSE_IF; to FORWARD_PEEK: messages, to the end
  *
- *   message    u8 flags: 1 persistent, 2 expires, 4 has a priority, 32 blind keys, 128 has a filter | uvarint ms (2) | u8 priority (4) | uvarint exchange (128) | lslice (32) | content
+ *   message    u8 flags: 1 persistent, 2 expires, 4 has a priority, 32 blind keys, 64 its body is a reference (level 15), 128 has a filter | uvarint ms (2) | u8 priority (4) | uvarint exchange (128) | lslice (32) | content
  *   content    lslice exchange | lslice routing key | lslice properties | lslice body
  *   handle     u64 offset and flags | u32 size */
 #ifndef GM_AMQP_FORWARD_H
@@ -50,6 +50,7 @@ enum forward_status {
     FORWARD_EXPECTED,     /* PUBLISH: another number is next */
     FORWARD_FENCED,       /* PUBLISH: a later incarnation has written */
     FORWARD_REFUSED,      /* for a reason of the queue's own; nothing was done */
+    FORWARD_SEND_BODIES,  /* DELIVER: send it again without references */
 };
 
 enum forward_control { FORWARD_COUNTS, FORWARD_TOUCH /* counts, as a declaration asks for */, FORWARD_PURGE, FORWARD_PEEK /* of a history */,
@@ -73,6 +74,7 @@ struct forward_message {
     int64_t expiration_ms; /* -1: none */
     uint64_t filter;       /* as in amqp_target */
     struct slice blind_keys;
+    struct body_ref shared; /* with one, only the length of `body` is valid */
 };
 void forward_put_message(struct buf *out, const struct forward_message *m);
 void forward_get_message(struct reader *r, struct forward_message *ret); /* r->bad when malformed */

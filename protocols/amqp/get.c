@@ -51,7 +51,7 @@ static bool deliver_get(void *arg, const struct queue_delivery *d)
     buf_clear(out);
     amqp_put_basic_get_ok(out, ch->number, &m);
     get->count_at = out->len - 5;
-    if (GM_UNLIKELY(d->copy != NULL && d->body.len >= QUEUE_LONG)) {
+    if (GM_UNLIKELY(d->copy != NULL)) {
         amqp_put_content_header(out, ch->number, d->body.len, amqp_session_fit(s, d->properties));
         get->body = d->body;
         get->copy = d->copy;
@@ -115,6 +115,7 @@ static int get_remote(struct amqp_channel *ch, const struct amqp_basic_get *m, c
         return get_empty(ch);
     ok = (struct amqp_basic_get_ok){.message_count = reader_be32(&r)};
     forward_get_delivery(&r, &d);
+    r.bad |= d.shared.size != 0; /* only consumers are sent references */
     if (!forward_is_whole(&r))
         return amqp_queue_unavailable(ch, name, ERR_MALFORMED);
     h = d.handle;

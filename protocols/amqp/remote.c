@@ -7,6 +7,7 @@
 #include "io/periodic.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/deleted_target.h"
+#include "protocols/amqp/streams/stream.h"
 
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch)
 {
@@ -45,11 +46,18 @@ static void remote_free(struct amqp_remote *q)
 
 /* ---- publishing ---------------------------------------------------------------------------------------- */
 
-static struct remote_batch *open_batch(struct amqp_remote *q, bool keeps_head)
+/* A follower reads a batch with references in one piece, so a large body does not join one. */
+static bool has_room_for(const struct remote_batch *b, const struct amqp_publish *p)
+{
+    return b->messages.len + b->body_weight < REMOTE_BATCH_BYTES && b->count < REMOTE_BATCH_COUNT &&
+           (b->bodies.count == 0 || p->shared != NULL || p->body.len < REMOTE_BATCH_BYTES);
+}
+
+static struct remote_batch *open_batch(struct amqp_remote *q, const struct amqp_publish *p, bool keeps_head)
 {
     struct remote_batch *b = list_empty(&q->batches) ? NULL : LIST_ENTRY(q->batches.prev, struct remote_batch, node);
 
-    if (b != NULL && !b->closed && b->keeps_head == keeps_head && b->messages.len < REMOTE_BATCH_BYTES && b->count < REMOTE_BATCH_COUNT)
+    if (b != NULL && !b->closed && b->keeps_head == keeps_head && has_room_for(b, p))
         return b;
     if (b != NULL)
         b->closed = true;
@@ -97,7 +105,7 @@ void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, c
 {
     struct amqp_remote *q = remote_get(s->aw, t->queue_id, t->partition, t->home, t->durable);
     struct remote_batch *b;
-    size_t before;
+    size_t before, added;
 
     if (GM_UNLIKELY(q->shortage != 0) && amqp_is_internal(s))
         return;
@@ -105,15 +113,21 @@ void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, c
         remote_reject_publish(q, s, round);
         return;
     }
-    b = open_batch(q, (s->capabilities & AMQP_CAP_KEEP_HEAD) != 0);
+    b = open_batch(q, p, (s->capabilities & AMQP_CAP_KEEP_HEAD) != 0);
     before = b->messages.len;
     remote_batch_note(b, s, p, round);
-    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter, p->blind_keys});
+    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter, p->blind_keys, amqp_publish_body_ref(p)});
+    added = b->messages.len - before;
+    if (GM_UNLIKELY(p->shared != NULL)) {
+        (void)body_set_add(&b->bodies, s->front->o.store, shared_body_ref(p->shared));
+        b->body_weight += body_ref_weight(shared_body_ref(p->shared));
+        added += amqp_publish_share(p);
+    }
     buf_put_u8(&b->routing, (uint8_t)((p->mandatory ? REMOTE_MANDATORY : 0) | (p->has_one_target ? REMOTE_ONE_TARGET : 0)));
     b->after = q->frees_keys;
     b->commit |= round != NULL && p->persistent && t->durable;
-    b->bytes += b->messages.len - before;
-    s->aw->remotes->bytes += b->messages.len - before;
+    b->bytes += added;
+    s->aw->remotes->bytes += added;
     remote_mark_dirty(q);
 }
 
@@ -263,6 +277,7 @@ static void finish_batch(struct amqp_remote *q, int err, struct reader *refused)
     remote_batch_answer(q->aw, b, err, refused);
     buf_fini(&b->messages);
     buf_fini(&b->routing);
+    body_set_fini(&b->bodies);
     mem_free(b);
 }
 
@@ -284,6 +299,7 @@ static void finish_batch_of_deleted_queue(struct amqp_remote *q)
                                       .properties = m.properties, .blind_keys = m.blind_keys, .body = m.body,
                                       .mandatory = (b->routing.data[i] & REMOTE_MANDATORY) != 0,
                                       .has_one_target = (b->routing.data[i] & REMOTE_ONE_TARGET) != 0};
+            CHECK(m.shared.size == 0 || !p.has_one_target); /* only such a message is returned, with its body */
             if (ch != NULL && !amqp_publish_missed(&p) && part->round != NULL)
                 note_nack(part->round, part, b->confirms[i], ERR_NOT_FOUND);
         }
@@ -304,7 +320,7 @@ void remote_let_clients_go_on(struct amqp_worker *aw)
 
     if (aw->remotes->bytes > kept_max(aw) / 2)
         return;
-    while ((n = list_pop_front(&aw->remotes->full)) != NULL)
+    while (!amqp_remote_is_full(aw) && (n = list_pop_front(&aw->remotes->full)) != NULL)
         amqp_session_continue(LIST_ENTRY(n, struct amqp_session, remote_full));
 }
 
@@ -391,6 +407,7 @@ void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const s
             const struct topo_queue *q = topo_queue_by_id(amqp_session_view(s), op->queue_id);
             const struct amqp_publish *p = &b->publishes[op->item];
             struct amqp_target target;
+            struct amqp_round *round;
 
             op->kind = AMQP_OP_DONE;
             if (q == NULL) {
@@ -399,8 +416,12 @@ void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const s
             }
             if ((p->confirm != 0 || b->transaction) && b->round == NULL)
                 b->round = amqp_round_new(s);
+            round = p->confirm != 0 || b->transaction ? b->round : NULL;
             target = amqp_target_of(q, op->filter);
-            amqp_remote_publish(s, p, &target, p->confirm != 0 || b->transaction ? b->round : NULL);
+            if (target.stream)
+                amqp_stream_publish(s, p, target.queue_id, round);
+            else
+                amqp_remote_publish(s, p, &target, round);
         }
     }
 }
@@ -410,9 +431,11 @@ bool amqp_remote_is_full(const struct amqp_worker *aw)
     return aw->remotes != NULL && aw->remotes->bytes > REMOTE_BATCH_BYTES && aw->remotes->bytes > kept_max(aw);
 }
 
-struct list *amqp_remote_full_list(struct amqp_worker *aw)
+void amqp_remote_await_room(struct amqp_session *s)
 {
-    return &aw->remotes->full;
+    list_remove(&s->remote_full);
+    list_push_back(&s->aw->remotes->full, &s->remote_full);
+    amqp_session_park(s);
 }
 
 /* ---- what wakes it ------------------------------------------------------------------------------------- */
@@ -547,11 +570,6 @@ void amqp_remote_turn(struct amqp_worker *aw)
         list_splice(&aw->remotes->dirty, &now);
         worker_hook_once(aw->worker, &aw->hook);
     }
-}
-
-void amqp_remote_init(struct amqp_front *f)
-{
-    attach_init(f);
 }
 
 void amqp_remote_stop(struct amqp_worker *aw)

@@ -69,7 +69,7 @@ void amqp_remote_source_end(struct amqp_channel *ch, uint16_t source);
 bool amqp_close_if_isolated(struct amqp_session *s);
 int amqp_remote_shortage(struct amqp_worker *aw, uint64_t queue_id); /* that its leader has answered; 0: none */
 bool amqp_remote_is_full(const struct amqp_worker *aw);       /* more waits for leaders than should */
-struct list *amqp_remote_full_list(struct amqp_worker *aw);   /* who waits for that to change: amqp_session.remote_full */
+void amqp_remote_await_room(struct amqp_session *s);          /* parks the session until that has changed */
 void amqp_remote_turn(struct amqp_worker *aw);          /* the turn's end: what was gathered is sent */
 void amqp_remote_init(struct amqp_front *f);            /* before bus_start */
 void amqp_remote_stop(struct amqp_worker *aw);           /* before bus_close: nothing of the bus is called any more */

@@ -41,6 +41,8 @@ struct remote_batch {
     uint64_t seq;
     uint64_t after; /* it waits for the operations up to this one */
     struct buf messages;
+    struct body_set bodies; /* that they refer to, which the leader may fetch */
+    uint64_t body_weight;
     size_t bytes;         /* its part of amqp_remotes.bytes */
     struct backoff refusals; /* for a shortage */
     uint64_t resend_us;   /* not before */
@@ -97,6 +99,7 @@ struct remote_delivery {
     uint8_t why;
     size_t len, at; /* at: of what was not written yet */
     uint64_t left;
+    struct delivery_bodies *bodies; /* owned; NULL: it has no references */
     uint8_t payload[];
 };
 
@@ -218,12 +221,16 @@ bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node
 bool remote_is_unreachable(const struct amqp_remote *q);
 void remote_fail_if_unreachable(struct amqp_remote *q); /* before attach_tick, which answers the requests that it expires */
 void remote_reject_publish(struct amqp_remote *q, struct amqp_session *s, struct amqp_round *round);
+/* receive_deliveries.c */
+void remote_delivery_next(struct remote_delivery *d, struct queue_delivery *ret);
+void remote_delivery_free(struct remote_delivery *d);
 /* attach.c */
 void attach_run(struct amqp_remote *q); /* sends what is next, when nothing is under way */
 void attach_tick(struct amqp_remote *q, uint64_t now_us);
 void attach_queue_is_gone(struct amqp_remote *q);
 bool attach_is_done(struct amqp_remote *q, uint32_t node, int32_t epoch);
-void attach_init(struct amqp_front *f);
+void attach_take_delivery(struct worker *w, struct mail *m); /* both take a remote_delivery */
+void attach_take_gone(struct worker *w, struct mail *m);
 void attach_stop(struct amqp_remote *q);
 void attach_fini(struct amqp_remote *q);
 

@@ -34,11 +34,17 @@ struct ask {
     uint64_t mark;      /* of the log's commits, before anything is appended */
     int64_t commit_end; /* > 0: the answer waits for it, in q's log */
     struct log_commit *commit;
+    struct body_set bodies; /* that a publish refers to */
 };
 
 /* ---- entering ------------------------------------------------------------------------------------------ */
 
 static int run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, uint64_t node_epoch, enum bus_type type, struct slice payload);
+
+void serve_run_job(struct amqp_serve *v, const struct job *j)
+{
+    run(v, j->request, j->node_id, j->node_epoch, j->type, slice_of(j->payload, j->len));
+}
 
 static void retry(struct worker *w, struct partition_park *park)
 {
@@ -52,7 +58,7 @@ static void retry(struct worker *w, struct partition_park *park)
     while ((n = list_pop_front(&p->jobs)) != NULL) {
         struct job *j = LIST_ENTRY(n, struct job, node);
 
-        run(v, j->request, j->node_id, j->node_epoch, j->type, slice_of(j->payload, j->len));
+        serve_run_job(v, j);
         mem_free(j);
     }
     mem_free(p);
@@ -157,7 +163,8 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
                                     .properties = m.properties,
                                     .blind_keys = m.blind_keys,
                                     .body = &m.body,
-                                    .body_count = 1,
+                                    .body_count = m.shared.size == 0,
+                                    .shared = m.shared,
                                     .persistent = m.persistent,
                                     .keeps_head = keeps_head(a),
                                     .priority = m.priority,
@@ -187,13 +194,18 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
     return 0;
 }
 
-/* The messages are read before anything is done: a malformed batch has no effect. */
-static bool messages_are_sound(struct reader r, uint64_t n)
+/* Reads the messages first, so that a malformed batch has no effect. Holds their shared bodies and adds their weight. */
+static bool check_messages(struct ask *a, uint64_t n, size_t *bytes)
 {
+    struct reader r = a->r;
+
     while (n-- > 0) {
         struct forward_message m;
 
         forward_get_message(&r, &m);
+        if (m.shared.size != 0 && body_set_add(&a->bodies, a->v->front->o.store, m.shared) == NULL)
+            return false;
+        *bytes += body_ref_weight(m.shared);
     }
     return forward_is_whole(&r);
 }
@@ -224,7 +236,7 @@ static int on_publish(struct ask *a)
     size_t bytes = reader_left(&a->r);
     int err;
 
-    if (a->r.bad || n == 0 || producer < 0 || incarnation < 0 || number < 0 || !messages_are_sound(a->r, n))
+    if (a->r.bad || n == 0 || producer < 0 || incarnation < 0 || number < 0 || !check_messages(a, n, &bytes))
         return ERR_MALFORMED;
     a->q = amqp_queue_open(a->v->front, a->v->worker, partition_queues(a->g.p), a->head.queue_id, &err);
     if (a->q == NULL)
@@ -244,6 +256,8 @@ static int on_publish(struct ask *a)
         return ERR_AGAIN; /* its length is not known yet */
     if (err == 0 && lacks_room_for_keys(a, n))
         return refuse(a, ERR_NOMEM);
+    if (err == 0 && !body_set_is_ready(&a->bodies))
+        return log_store_engine_may_grow(a->v->front->o.store, ENGINE_QUEUES) ? ERR_NO_BODY : refuse(a, ERR_NOSPACE);
     err = queue_forward_begin(a->q, producer, incarnation, number, &expected);
     switch (err) {
     case 0:
@@ -719,13 +733,13 @@ static struct waiting *waiting_new(struct ask *a, void (*done)(struct log_commit
     return w;
 }
 
-static void park_job(struct amqp_parked *parked, struct bus_request *r, uint32_t node_id, uint64_t node_epoch, enum bus_type type, struct slice payload)
+static struct job *job_new(const struct ask *a, struct slice payload)
 {
     struct job *j = mem_alloc(sizeof(*j) + payload.len);
 
-    *j = (struct job){.request = r, .node_id = node_id, .node_epoch = node_epoch, .type = type, .len = payload.len};
+    *j = (struct job){.request = a->request, .node_id = a->node_id, .node_epoch = a->node_epoch, .type = a->type, .len = payload.len};
     memcpy(j->payload, payload.data, payload.len);
-    list_push_back(&parked->jobs, &j->node);
+    return j;
 }
 
 /* Entered. True: the request's queue is being opened, and it waits for that. */
@@ -765,7 +779,7 @@ static int run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, ui
     parked = amqp_parks_find(&v->parks, a.head.partition, a.head.queue_id);
     err = parked != NULL ? ERR_PARKED : amqp_parks_enter(&v->parks, a.head.partition, home, &a.g, &parked);
     if (err == ERR_PARKED) {
-        park_job(parked, r, node_id, node_epoch, type, payload);
+        list_push_back(&parked->jobs, &job_new(&a, payload)->node);
         return ERR_PARKED;
     }
     if (err < 0) {
@@ -777,7 +791,7 @@ static int run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, ui
     if (!home && partition_epoch(a.g.p) != a.head.epoch) {
         err = ERR_NOT_LEADER;
     } else if (!home && waits_for_opening(&a, &parked)) {
-        park_job(parked, r, node_id, node_epoch, type, payload);
+        list_push_back(&parked->jobs, &job_new(&a, payload)->node);
         (void)partition_leave(&a.g);
         return ERR_PARKED;
     } else {
@@ -797,6 +811,11 @@ static int run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, ui
             log_commit_add(&w->commit, queue_log(a.q), a.commit_end);
     }
     left = partition_leave(&a.g);
+    if (err == ERR_NO_BODY) {
+        serve_bodies_await(v, job_new(&a, payload), &a.head, &a.bodies);
+        return ERR_PARKED;
+    }
+    body_set_fini(&a.bodies);
     if (w != NULL) {
         if (left < 0) {
             log_commit_cancel(&w->commit);
@@ -869,6 +888,7 @@ static void init_shard(struct amqp_serve *v, struct amqp_front *f, unsigned shar
     v->parks.partitions = f->o.partitions;
     v->parks.retry = retry;
     list_init(&v->waits);
+    serve_bodies_init(v);
     v->hook.run = served_hook_run;
     io_timer_init(&v->timer, served_tick);
     v->start.deliver = start;
@@ -896,6 +916,7 @@ static void stop_shard(struct amqp_serve *v)
     struct list *n;
 
     v->stopped = true;
+    body_fetcher_stop(v->body_fetcher);
     replication_window_fini(&v->replication);
     io_timer_stop(v->worker, &v->timer);
     while ((n = list_pop_front(&v->ready)) != NULL)
@@ -941,9 +962,7 @@ static void fini_shard(struct amqp_serve *v)
                 served_take_off(c, 0);
                 (void)partition_leave(&g);
             }
-            holding_clear(&c->holding);
-            holding_clear(&c->elsewhere);
-            mem_free(c);
+            served_free(c);
         }
     }
     while (!list_empty(&v->parks.all)) {
@@ -954,6 +973,7 @@ static void fini_shard(struct amqp_serve *v)
             mem_free(LIST_ENTRY(n, struct job, node));
         amqp_parked_free(p);
     }
+    serve_bodies_fini(v);
     buf_fini(&v->answer);
     buf_fini(&v->out);
 }

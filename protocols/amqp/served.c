@@ -109,6 +109,23 @@ void served_ready(struct served *c)
     worker_hook_once(c->serve->worker, &c->serve->hook);
 }
 
+static void end_referring(struct served *c)
+{
+    c->referring = NULL;
+    c->owes_bodies = false;
+    buf_fini(&c->referring_request);
+    body_set_fini(&c->bodies);
+}
+
+void served_free(struct served *c)
+{
+    end_referring(c);
+    holding_clear(&c->holding);
+    holding_clear(&c->elsewhere);
+    queue_copy_unref(c->copy);
+    mem_free(c);
+}
+
 static void free_if_unused(struct served *c)
 {
     if (!c->gone || c->pins != 0 || c->mailed || c->gone_busy)
@@ -118,10 +135,7 @@ static void free_if_unused(struct served *c)
             return;
     }
     list_remove(&c->ready);
-    holding_clear(&c->holding);
-    holding_clear(&c->elsewhere);
-    queue_copy_unref(c->copy);
-    mem_free(c);
+    served_free(c);
 }
 
 static void news_mail(struct worker *w, struct mail *m)
@@ -200,6 +214,8 @@ void served_requeue_all(struct queue *q, struct served *c)
 void served_forget(struct served *c)
 {
     CHECK(!c->attached);
+    if (c->owes_bodies)
+        c->referring->busy = false;
     if (!c->gone) {
         c->gone = true;
         list_remove(&c->node);
@@ -227,7 +243,17 @@ static void deliver_done(struct bus_call *call, int err, struct slice payload)
     struct deliver_call *d = CONTAINER_OF(call, struct deliver_call, call);
     struct served *c = d->served;
 
+    if (d == c->referring && !c->gone && err == 0 && payload.len == 1 && payload.data[0] == FORWARD_SEND_BODIES) {
+        c->owes_bodies = true;
+        served_ready(c);
+        return;
+    }
     d->busy = false;
+    if (d == c->referring) {
+        end_referring(c);
+        if (!c->gone && c->attached) /* also in a new generation, which may have waited for it */
+            served_ready(c);
+    }
     if (c->gone) {
         free_if_unused(c);
         return;
@@ -260,13 +286,14 @@ struct encoding {
     struct served *served;
     struct buf *out;
     uint32_t there; /* already with the client */
+    uint64_t body_weight;
 };
 
 static bool encode(void *arg, const struct queue_delivery *d)
 {
     struct encoding *e = arg;
 
-    if (e->out->len > DELIVER_BYTES)
+    if (e->out->len + e->body_weight > DELIVER_BYTES)
         return false;
     if (!e->served->qc.no_ack) {
         struct queue_handle former;
@@ -276,6 +303,10 @@ static bool encode(void *arg, const struct queue_delivery *d)
             e->there++;
             return true;
         }
+    }
+    if (GM_UNLIKELY(d->shared.size != 0)) {
+        (void)body_set_add(&e->served->bodies, e->served->serve->front->o.store, d->shared);
+        e->body_weight += body_ref_weight(d->shared);
     }
     forward_put_delivery(e->out, d);
     return true;
@@ -300,15 +331,15 @@ static void warm_done(void *arg, struct queue_copy *copy)
 static uint32_t take(struct served *c, bool crowded, int64_t now_ms, bool *ret_arm)
 {
     struct amqp_serve *v = c->serve;
-    struct encoding e = {c, &v->out, 0};
-    struct queue_take t = {.max = QUEUE_TAKE_MAX, .deliver = encode, .arg = &e, .commit = c->committing ? NULL : &c->commit, .read_cold = c->read_cold, .long_apart = true, .copy = c->copy};
+    struct encoding e = {.served = c, .out = &v->out};
+    struct queue_take t = {.max = QUEUE_TAKE_MAX, .deliver = encode, .arg = &e, .commit = c->committing ? NULL : &c->commit, .read_cold = c->read_cold, .long_apart = true, .wants_references = true, .copy = c->copy};
     int err;
 
     *ret_arm = false;
     buf_clear(&v->out);
     if (c->warming)
         return 0;
-    if (c->broken || c->idle || crowded || free_call(c) == NULL) { /* what it was granted goes to others meanwhile */
+    if (c->broken || c->idle || crowded || c->referring != NULL || free_call(c) == NULL) { /* what it was granted goes to others meanwhile */
         if (!c->full) {
             c->full = true;
             queue_consumer_pause(&c->qc);
@@ -339,6 +370,57 @@ static uint32_t take(struct served *c, bool crowded, int64_t now_ms, bool *ret_a
     return t.count - e.there;
 }
 
+static void call_gateway(struct deliver_call *d, struct slice request)
+{
+    const struct amqp_serve *v = d->served->serve;
+
+    d->call.worker = v->worker;
+    d->call.done = deliver_done;
+    bus_shard_call(v->bus, v->shard, d->served->node_id, BUS_QUEUE_DELIVER, request, DELIVER_TIMEOUT_MS, &d->call);
+}
+
+static int replace_references(const struct served *c, struct buf *out)
+{
+    struct reader r = reader_of(buf_slice(&c->referring_request));
+    struct shared_body **body = c->bodies.items;
+    uint64_t n;
+    int err = 0;
+
+    buf_put_be64(out, reader_be64(&r));
+    buf_put_be32(out, reader_be32(&r));
+    buf_put_uvarint(out, n = reader_uvarint(&r));
+    while (err == 0 && n-- > 0) {
+        struct queue_delivery d;
+        bool is_shared;
+
+        forward_get_delivery(&r, &d);
+        is_shared = d.shared.size != 0;
+        d.shared = (struct body_ref){0};
+        err = is_shared ? shared_body_load(*body, true, &d.body) : 0;
+        if (err == 0)
+            forward_put_delivery(out, &d);
+        if (err == 0 && is_shared)
+            shared_body_unload(*body++);
+    }
+    return err;
+}
+
+/* The messages may be settled already, so this waits while the bus would reject the request. */
+static void send_with_bodies(struct served *c)
+{
+    struct deliver_call *d = c->referring;
+    struct buf request = {0};
+    int err = bus_is_crowded(c->serve->bus, BUS_QUEUE_DELIVER) ? ERR_AGAIN : replace_references(c, &request);
+
+    c->again = err == ERR_AGAIN || err == ERR_NOFILE;
+    c->owes_bodies = c->again;
+    if (err == 0)
+        call_gateway(d, buf_slice(&request));
+    else if (!c->again)
+        deliver_done(&d->call, err, SLICE_NONE);
+    buf_fini(&request);
+}
+
 static void send_deliver(struct served *c, uint32_t n)
 {
     struct amqp_serve *v = c->serve;
@@ -352,9 +434,11 @@ static void send_deliver(struct served *c, uint32_t n)
     buf_put_slice(text, buf_slice(&v->out));
     d->busy = true;
     d->generation = c->generation;
-    d->call.worker = v->worker;
-    d->call.done = deliver_done;
-    bus_shard_call(v->bus, v->shard, c->node_id, BUS_QUEUE_DELIVER, buf_slice(text), DELIVER_TIMEOUT_MS, &d->call);
+    if (c->bodies.count != 0) {
+        c->referring = d;
+        buf_put_slice(&c->referring_request, buf_slice(text));
+    }
+    call_gateway(d, buf_slice(text));
     amqp_count(&v->front->workers[worker_index(v->worker)].count.delivered, n);
 }
 
@@ -367,6 +451,10 @@ static void serve_one(struct served *c)
     uint32_t n = 0;
     int err;
 
+    if (GM_UNLIKELY(c->owes_bodies)) {
+        send_with_bodies(c);
+        return;
+    }
     if (!c->attached)
         return;
     /* Without acknowledgements a message is settled when it is taken: it must not be one that the bus refuses. */
@@ -412,6 +500,8 @@ static void serve_one(struct served *c)
     }
     if (n != 0)
         send_deliver(c, n);
+    else if (c->referring == NULL)
+        body_set_fini(&c->bodies);
 }
 
 void served_hook_run(struct worker *w, struct worker_hook *h)

@@ -3,6 +3,7 @@
 #define GM_AMQP_SERVED_H
 
 #include "cluster/bus/shards.h"
+#include "cluster/rpc/body_fetch.h"
 #include "protocols/amqp/forward.h"
 #include "protocols/amqp/serve.h"
 #include "protocols/amqp/session.h"
@@ -59,6 +60,11 @@ struct served {
     struct holding holding;
     struct holding elsewhere; /* what its client holds, too, and another one has here */
     struct deliver_call delivers[DELIVERS_MAX];
+    /* A DELIVER with references is kept until it is answered, and no other is sent meanwhile. */
+    struct deliver_call *referring; /* NULL: there is none */
+    struct buf referring_request;
+    struct body_set bodies;
+    bool owes_bodies; /* the gateway has asked for them */
     struct bus_call gone_call;
     bool gone_busy;
     uint64_t gone_at_us;
@@ -88,12 +94,27 @@ struct amqp_serve {
     struct amqp_parks parks;
     struct replication_window replication; /* of all forwarded publishes */
     struct list waits; /* answers that wait for a commit */
+    struct body_fetcher *body_fetcher; /* owned */
+    struct list body_waits;
+    struct list deliveries; /* of this node's consumers, while their bodies are fetched */
     bool stopped;      /* the bus is about to close */
     struct worker_hook hook;
     struct io_timer timer;
     struct mail start;
     struct buf answer, out;
 };
+
+/* serve.c */
+void serve_run_job(struct amqp_serve *v, const struct job *job);
+
+/* serve_bodies.c */
+void serve_bodies_init(struct amqp_serve *v);
+/* Runs a publish again once its bodies are ready. Takes `job` and `bodies`. */
+void serve_bodies_await(struct amqp_serve *v, struct job *job, const struct forward_head *head, struct body_set *bodies);
+void serve_bodies_fini(struct amqp_serve *v);
+
+/* receive_deliveries.c */
+void serve_deliveries_fini(struct amqp_serve *v);
 
 /* served.c: the set */
 struct queue_handle *holding_find(const struct holding *h, int64_t offset);
@@ -113,6 +134,7 @@ void served_take_off(struct served *c, int64_t now_ms); /* the same without a lo
 void served_requeue_all(struct queue *q, struct served *c);
 /* It is no more; not under a lock of ours, or under that of its partition after served_detach. */
 void served_forget(struct served *c);
+void served_free(struct served *c);
 void served_hook_run(struct worker *w, struct worker_hook *h);
 void served_tick(struct worker *w, struct io_timer *t);
 

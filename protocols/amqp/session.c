@@ -349,10 +349,8 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
     amqp_failures_flush(s);
     if (GM_UNLIKELY(s->block.err != 0) && s->batch == NULL)
         amqp_unblock(s);
-    if (GM_UNLIKELY(amqp_remote_is_full(s->aw)) && s->aw->events[AMQP_EVENT_PUBLISH] != published && !s->parked && s->conn != NULL) {
-        list_push_back(amqp_remote_full_list(s->aw), &s->remote_full);
-        amqp_session_park(s);
-    }
+    if (GM_UNLIKELY(amqp_remote_is_full(s->aw)) && s->aw->events[AMQP_EVENT_PUBLISH] != published && !s->parked && s->conn != NULL)
+        amqp_remote_await_room(s);
     if (GM_UNLIKELY(amqp_route_steps > last_step) && !s->parked && s->conn != NULL)
         amqp_session_rest(s);
     amqp_stats_flush(&s->aw->tally, began, s->aw->events[AMQP_EVENT_PUBLISH]);

@@ -9,6 +9,7 @@ ERROR = re.compile(r'^(?:(?:\S+ )?level=error .*?msg=|\{.*?"level":"error".*?"ms
 FENCING = "will be declared down"
 # Which of these a corrupt or missing file causes depends on who reads it first.
 CORRUPTION_ERRORS = (
+    "a message body is missing or corrupt",
     "a key snapshot is corrupt",
     "a log cannot be read for a follower",
     "a log cannot be recovered",

@@ -122,7 +122,7 @@ int amqp_history_replay(struct amqp_channel *ch, struct slice source, enum amqp_
         struct forward_message m;
 
         forward_get_message(&r, &m);
-        if (!r.bad)
+        if (!r.bad && m.shared.size == 0) /* a history is sent with its bodies */
             replay_one(ch, &m, kind, destination);
     }
     return 0;

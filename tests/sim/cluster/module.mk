@@ -28,7 +28,7 @@ cluster_sim_SOURCES += %D%/features/backup_restore.c %D%/features/backup_restore
 	src/ctl/backup_remote.c src/ctl/backup_report.c src/ctl/restore.c src/ctl/restore_part.c
 cluster_sim_SOURCES += %D%/corruption_faults.c %D%/faults_private.h %D%/final_checks.c %D%/maintenance_faults.c \
 	%D%/node_queries.c %D%/node_queries.h %D%/operator.c %D%/operator.h %D%/search_workload.c
-cluster_sim_SOURCES += %D%/features/jobs_workload.c
+cluster_sim_SOURCES += %D%/features/fan_out_workload.c %D%/features/jobs_workload.c
 cluster_sim_SOURCES += %D%/features/standby.c %D%/features/standby.h %D%/features/users_workload.c
 cluster_sim_SOURCES += %D%/features/small_topics.c %D%/features/small_topics.h %D%/features/tiered_workload.c
 cluster_sim_SOURCES += %D%/disasters/advice.c %D%/disasters/applications.c %D%/disasters/disasters.c \

@@ -88,7 +88,7 @@ void machine_start(struct machine *m)
         argv[n++] = mem_printf("--security.encryption_key=%032d", 0);
     if (world.topic_is_corrupt)
         argv[n++] = mem_strdup("--log.scrub_interval=2s");
-    if (world.seed % 4 == 3)
+    if (world.seed % 4 == 3 || (world.seed % 4 != 0 && world_has_workload("fan-out")))
         argv[n++] = mem_strdup("--log.erase_interval=1s");
     if (world_has_bucket()) {
         argv[n++] = mem_strdup("--s3.bucket=" WORLD_BUCKET);

@@ -1,6 +1,7 @@
 /* Writes and reads numbered items as AMQP messages. */
 #include <stdio.h>
 
+#include "base/crc32c.h"
 #include "feature.h"
 
 enum { SILENCE_MS = 300 }; /* after which a queue counts as read */
@@ -50,20 +51,46 @@ bool exchange_create(const char *name, const char *type, const char *arguments, 
     return created;
 }
 
+/* "NUMBER", or "~BYTES~ NUMBER" and a letter that depends on the number. */
+static void put_body(struct buf *out, unsigned n, unsigned bytes)
+{
+    if (bytes != 0)
+        buf_printf(out, "~%u~ ", bytes);
+    buf_printf(out, "%u", n);
+    while (out->len < bytes)
+        buf_put_u8(out, (uint8_t)('a' + n % 26));
+    buf_put_u8(out, 0);
+}
+
+static unsigned delivered_item(const struct amqp_event *e)
+{
+    unsigned n = item_number(slice_str(e->body)), bytes;
+    struct buf body = {0};
+
+    if (sscanf(e->body, "~%u~", &bytes) != 1)
+        return n;
+    put_body(&body, n, bytes);
+    if (crc32c(0, body.data, bytes) != e->crc)
+        world_fail("item %u is delivered with another body", n);
+    buf_fini(&body);
+    return n;
+}
+
 enum outcome queue_write(struct workload *w, const char *exchange, const char *key, const char *headers,
                          unsigned n)
 {
     struct amqp_event confirm;
-    char body[16];
+    struct buf body = {0};
 
     if (w->publisher == NULL &&
         ((w->publisher = queue_connect()) == NULL || !amqp_confirm_select(w->publisher))) {
         queue_disconnect(&w->publisher);
         return REFUSED;
     }
-    snprintf(body, sizeof(body), "%u", n);
+    put_body(&body, n, w->body_bytes);
     amqp_set_priority(w->publisher, w->priority);
-    amqp_publish_with(w->publisher, exchange, key, headers, body);
+    amqp_publish_with(w->publisher, exchange, key, headers, (const char *)body.data);
+    buf_fini(&body);
     if (amqp_flush(w->publisher) && amqp_next(w->publisher, FEATURE_TIMEOUT_MS, &confirm) == 1)
         return confirm.positive ? DONE : UNSURE;
     queue_disconnect(&w->publisher);
@@ -95,7 +122,7 @@ bool queue_acknowledge_one(struct workload *w, const char *queue)
 
     if (!queue_receive(w, queue, &e))
         return false;
-    n = item_number(slice_str(e.body));
+    n = delivered_item(&e);
     items_check_delivery(&w->items, n);
     items_begin_removal(&w->items, n);
     if (amqp_ack(w->consumer, e.tag, false) && amqp_sync(w->consumer))
@@ -111,7 +138,7 @@ bool queue_read(const char *queue, const char *arguments, struct view *v)
     int got = -1;
 
     while (c != NULL && (got = amqp_next(c, SILENCE_MS, &e)) == 1)
-        view_add(v, item_number(slice_str(e.body)));
+        view_add(v, delivered_item(&e));
     queue_disconnect(&c);
     return got == 0 || feature_pending("the queue %s cannot be read", queue);
 }

@@ -20,6 +20,7 @@ struct workload {
     struct kafka *kafka;               /* owned */
     struct amqp *publisher, *consumer; /* owned; NULL: not connected */
     uint8_t priority;                  /* of the next queue_write */
+    unsigned body_bytes;               /* to which queue_write pads the item's number; 0: no padding */
 };
 
 #define X(name, prefix, flags)                                                                               \

@@ -120,6 +120,8 @@ void features_print_workloads(void)
     puts("tiered,transactions,shared-stream,sink,share-group,delete-records");
     puts("tiered,topic-moves,transactions");
     puts("tiered,transactions,standby");
+    puts("fan-out,backup");
+    puts("fan-out,standby");
     puts("features,backup");
     puts("features,standby");
 }
