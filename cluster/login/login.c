@@ -238,7 +238,7 @@ static bool match_start(struct login_attempt *a, const struct login_creds *c)
     buf_put_slice(&a->password, c->secret);
     a->job = (struct bg_job){.reply_to = a->login->conn->worker, .run = match_run, .done = match_done};
     a->job_runs = true;
-    bg_submit_in_flow(a->all->workers, BG_LOGIN, hash_bytes(c->user.data, c->user.len), &a->job);
+    bg_submit_in_flow(a->all->workers, BG_LOGIN, fnv1a32(c->user.data, c->user.len), &a->job);
     return true;
 }
 

@@ -10,10 +10,17 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/push_budget.h"
 #include "protocols/resp/strmap.h"
 #include "protocols/resp/swapdb.h"
 
-enum { STRIPES = 64, WORKER_BITS = 10 };
+enum {
+    STRIPES = 64,
+    WORKER_BITS = 10,
+    FREE_AT_ONCE_MAX = 1024, /* keys; more are freed in the background */
+    SWEEP_CHANGES = 4096,    /* further changes are left to the next BCAST sweep */
+    SORT_STEPS = 64,         /* for each change */
+};
 #define MAX_KEYS 1000000u     /* Redis' default of tracking-table-max-keys */
 #define MEMORY_SHARE 16       /* the table uses at most 1/N of the node's memory */
 #define INBOX_MAX (16u << 20) /* bytes of pending invalidations per worker */
@@ -32,14 +39,52 @@ struct stripe {
     struct mutex mu;
     struct strmap keys;
     struct list order;
+    uint64_t items, key_bytes; /* its share of the totals */
 } __attribute__((aligned(64)));
 
 enum inval_kind {
-    INVAL_KEY,     /* to one connection: a key it read */
+    INVAL_KEY,     /* to the connections that read a key: lslice key, n x be64 connection */
     INVAL_BCAST,   /* to all with BCAST: n x (be64 writing connection, lslice key) */
     INVAL_ALL,     /* to all: everything has changed */
     INVAL_FORWARD, /* to a redirect target: keys, or all */
     INVAL_BROKEN,  /* to one connection: its redirect target closed */
+};
+
+struct changed {
+    struct slice key;
+    uint64_t by; /* the last writer */
+    uint32_t seq;
+};
+
+struct changes {
+    struct changed *all; /* owned */
+    uint32_t count, cap;
+};
+
+/* A large list of keys, encoded once for consecutive recipients. */
+struct shared_keys {
+    uint32_t refs;
+    struct buf keys, encoded;
+};
+
+/* A worker takes all entries of its inbox as one round, and sends them within a budget for each loop iteration.
+ * Only that worker uses this. */
+struct drain {
+    uint64_t begun, ended; /* rounds */
+    struct buf entries;
+    struct reader rest;
+    struct slice key; /* an INVAL_KEY in progress, as an lslice ... */
+    uint64_t by;
+    struct reader readers; /* ... and its remaining recipients */
+    struct changes changes;
+    bool sweeps_changes;        /* false: a sweep invalidates everything */
+    struct track *next;         /* of the sweep over all tracking sessions; NULL: there is none */
+    uint32_t next_prefix;       /* of that session */
+    struct buf matching;        /* the keys for one prefix */
+    struct shared_keys *shared; /* counted; may be NULL */
+    struct list waiting;        /* track.waiting */
+    uint64_t turn_us;
+    int64_t steps; /* left in the iteration that began at turn_us */
 };
 
 /* Entry format: u8 kind, be64 recipient, be64 writing or forwarding connection, be32 that connection's
@@ -52,6 +97,7 @@ struct inbox {
     struct tracking *t;
     unsigned worker;
     uint32_t tracks, bcasts; /* atomic: tracking sessions, and those with BCAST */
+    struct drain drain;
 } __attribute__((aligned(64)));
 
 struct tracking {
@@ -86,6 +132,7 @@ struct tracking *tracking_new(struct resp_front *f)
         t->inboxes[i].mail.deliver = deliver;
         t->inboxes[i].t = t;
         t->inboxes[i].worker = i;
+        list_init(&t->inboxes[i].drain.waiting);
     }
     return t;
 }
@@ -108,6 +155,8 @@ static void remove_key(struct tracking *t, struct stripe *st, struct tracked *k)
     add(&t->keys, -1);
     add(&t->key_bytes, -(int64_t)(sizeof(*k) + k->node.key.len));
     add(&t->items, -(int64_t)k->count);
+    st->key_bytes -= sizeof(*k) + k->node.key.len;
+    st->items -= k->count;
 }
 
 static void tracked_free(struct tracked *k)
@@ -116,31 +165,53 @@ static void tracked_free(struct tracked *k)
     mem_free(k);
 }
 
-static void forget_all(struct tracking *t)
+struct forgotten {
+    struct bg_job job;
+    struct list keys; /* owned */
+};
+
+static void free_forgotten(struct bg_job *job)
 {
+    struct forgotten *gone = CONTAINER_OF(job, struct forgotten, job);
+
+    LIST_FOREACH_SAFE (n, &gone->keys)
+        tracked_free(LIST_ENTRY(n, struct tracked, order));
+    mem_free(gone);
+}
+
+static void forget_all(struct tracking *t, bool may_defer)
+{
+    struct forgotten *gone = mem_zalloc(sizeof(*gone));
+    uint64_t count = 0;
+
+    gone->job.run = free_forgotten;
+    list_init(&gone->keys);
     for (int i = 0; i < STRIPES; i++) {
         struct stripe *st = &t->stripes[i];
 
         mutex_lock(&st->mu);
-        while (!list_empty(&st->order)) {
-            struct tracked *k = LIST_ENTRY(st->order.next, struct tracked, order);
-
-            remove_key(t, st, k);
-            tracked_free(k);
-        }
+        count += st->keys.count;
+        add(&t->keys, -(int64_t)st->keys.count);
+        add(&t->key_bytes, -(int64_t)st->key_bytes);
+        add(&t->items, -(int64_t)st->items);
+        st->key_bytes = st->items = 0;
+        strmap_fini(&st->keys);
+        list_splice(&gone->keys, &st->order);
         mutex_unlock(&st->mu);
     }
+    if (may_defer && count > FREE_AT_ONCE_MAX)
+        bg_submit(t->f->o.workers, BG_FREE, &gone->job);
+    else
+        free_forgotten(&gone->job);
 }
 
 void tracking_free(struct tracking *t)
 {
     if (t == NULL)
         return;
-    forget_all(t);
-    for (int i = 0; i < STRIPES; i++) {
-        strmap_fini(&t->stripes[i].keys);
+    forget_all(t, false);
+    for (int i = 0; i < STRIPES; i++)
         mutex_fini(&t->stripes[i].mu);
-    }
     for (unsigned i = 0; i < t->f->workers_count; i++) {
         buf_fini(&t->inboxes[i].pending);
         mutex_fini(&t->inboxes[i].mu);
@@ -192,29 +263,77 @@ static void write_keys(struct reply *r, struct slice keys)
     reply_deferred_array(r, at, n);
 }
 
-/* Writes only to a RESP3 connection or a subscribed redirect target. */
+static struct inbox *inbox_of(const struct resp_worker *w)
+{
+    return &w->front->tracking->inboxes[worker_index(w->worker)];
+}
+
+static void shared_keys_unref(void *arg)
+{
+    struct shared_keys *k = arg;
+
+    if (k == NULL || --k->refs != 0)
+        return;
+    buf_fini(&k->keys);
+    buf_fini(&k->encoded);
+    mem_free(k);
+}
+
+/* Returns a reference. */
+static struct shared_keys *share_keys(struct drain *d, struct slice keys)
+{
+    if (d->shared == NULL || !slice_eq(buf_slice(&d->shared->keys), keys)) {
+        shared_keys_unref(d->shared);
+        d->shared = mem_zalloc(sizeof(*d->shared));
+        d->shared->refs = 1;
+        buf_put_slice(&d->shared->keys, keys);
+        write_keys(&(struct reply){.out = &d->shared->encoded, .proto = 3}, keys);
+    }
+    d->shared->refs++;
+    return d->shared;
+}
+
+/* Returns what precedes the keys, or nothing if the session gets no invalidations. Only a RESP3 connection and a
+ * subscribed redirect target get them. */
+static struct slice invalidation_head(struct session *s, bool forwarded)
+{
+    if ((s->proto < 3 && !(forwarded && session_is_subscribed(s))) || !session_may_push(s))
+        return SLICE_NONE;
+    return s->proto >= 3 ? SLICE_LIT(">2\r\n$10\r\ninvalidate\r\n")
+                         : SLICE_LIT("*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n");
+}
+
+static void write_copy(struct session *s, struct slice head, struct slice keys)
+{
+    struct reply r = session_reply(s);
+
+    buf_put_slice(r.out, head);
+    write_keys(&r, keys);
+}
+
+/* Within a round. */
 static void write_invalidation(struct session *s, struct slice keys, bool forwarded)
 {
-    struct reply r;
+    struct drain *d = &inbox_of(s->w)->drain;
+    struct slice head = invalidation_head(s, forwarded);
+    struct shared_keys *shared;
 
-    if ((s->proto < 3 && !(forwarded && session_is_subscribed(s))) || !session_may_push(s))
+    if (head.len == 0)
         return;
-    r = session_reply(s);
-    if (s->proto >= 3) {
-        reply_push(&r, 2);
-        reply_bulk(&r, SLICE_LIT("invalidate"));
-    } else {
-        reply_array(&r, 3);
-        reply_bulk(&r, SLICE_LIT("message"));
-        reply_bulk(&r, SLICE_LIT("__redis__:invalidate"));
+    d->steps -= push_steps(keys.len) + (conn_output_pending(s->c) == 0 ? PUSH_SOCKET_STEPS : 0);
+    if (keys.len < PUSH_SHARED_MIN) {
+        write_copy(s, head, keys);
+        return;
     }
-    write_keys(&r, keys);
+    shared = share_keys(d, keys);
+    push_shared(s, head, buf_slice(&shared->encoded), shared_keys_unref, shared);
 }
 
 static void invalidate(struct track *tr, struct slice keys)
 {
     struct session *s = tr->s;
 
+    inbox_of(s->w)->drain.steps -= (int64_t)(keys.len / 16); /* a copy or a comparison */
     if (tr->redirect == 0 && blocked_is_served(s))
         buf_put_lslice(&tr->late, keys);
     else if (tr->redirect == 0)
@@ -230,8 +349,12 @@ void tracking_unblocked(struct session *s)
     struct reader r = reader_of(buf_slice(&late));
 
     s->track->late = (struct buf){0};
-    while (reader_left(&r) > 0)
-        write_invalidation(s, reader_lslice(&r), false);
+    while (reader_left(&r) > 0) {
+        struct slice head = invalidation_head(s, false), keys = reader_lslice(&r);
+
+        if (head.len != 0)
+            write_copy(s, head, keys);
+    }
     buf_fini(&late);
 }
 
@@ -250,24 +373,7 @@ static void send_broken(struct session *s)
     reply_int(&r, (int64_t)s->track->redirect);
 }
 
-static void invalidate_all(struct resp_worker *w)
-{
-    LIST_FOREACH_SAFE (n, &w->tracks)
-        invalidate(LIST_ENTRY(n, struct track, node), SLICE_NONE);
-}
-
 /* ---- BCAST: changed keys, sorted and deduplicated ---- */
-
-struct changed {
-    struct slice key;
-    uint64_t by; /* the last writer */
-    uint32_t seq;
-};
-
-struct changes {
-    struct changed *all; /* owned */
-    uint32_t count, cap;
-};
 
 static void changes_add(struct changes *c, struct slice payload)
 {
@@ -301,45 +407,79 @@ static void changes_sort(struct changes *c)
     c->count = n;
 }
 
-static void send_prefix(struct track *tr, struct slice prefix, const struct changes *c, struct buf *keys)
+static uint32_t first_change_from(const struct changes *c, struct slice prefix)
 {
-    buf_clear(keys);
-    for (uint32_t i = 0; i < c->count; i++)
-        if (slice_begins_with(c->all[i].key, prefix) &&
-            !((tr->options & TRACK_NOLOOP) && c->all[i].by == tr->s->c->id) &&
-            acl_shows_key(tr->s, session_database(tr->s), c->all[i].key))
-            buf_put_lslice(keys, c->all[i].key);
-    if (keys->len != 0)
-        invalidate(tr, buf_slice(keys));
+    uint32_t low = 0, high = c->count;
+
+    while (low < high) {
+        uint32_t mid = low + (high - low) / 2;
+
+        if (slice_cmp(c->all[mid].key, prefix) < 0)
+            low = mid + 1;
+        else
+            high = mid;
+    }
+    return low;
 }
 
-static void broadcast(struct resp_worker *w, struct changes *c)
+static void send_prefix(struct drain *d, struct track *tr, struct slice prefix)
 {
-    struct buf keys = {0};
+    const struct changes *c = &d->changes;
 
-    changes_sort(c);
-    LIST_FOREACH_SAFE (n, &w->tracks) {
-        struct track *tr = LIST_ENTRY(n, struct track, node);
-
-        for (uint32_t i = 0; (tr->options & TRACK_BCAST) && i < tr->prefixes_count; i++)
-            send_prefix(tr, tr->prefixes[i], c, &keys);
+    buf_clear(&d->matching);
+    for (uint32_t i = first_change_from(c, prefix); i < c->count && slice_begins_with(c->all[i].key, prefix);
+         i++) {
+        d->steps -= PUSH_TARGET_STEPS;
+        if (!((tr->options & TRACK_NOLOOP) && c->all[i].by == tr->s->c->id) &&
+            acl_shows_key(tr->s, session_database(tr->s), c->all[i].key))
+            buf_put_lslice(&d->matching, c->all[i].key);
     }
-    buf_fini(&keys);
+    if (d->matching.len != 0)
+        invalidate(tr, buf_slice(&d->matching));
 }
 
 /* ---- draining the inbox ---- */
 
-static void send_key(struct resp_worker *w, uint64_t to, uint64_t by, struct slice key)
+static void move_sweep(struct resp_worker *w, struct list *to)
+{
+    struct drain *d = &inbox_of(w)->drain;
+
+    d->next = to == &w->tracks ? NULL : LIST_ENTRY(to, struct track, node);
+    d->next_prefix = 0;
+    if (d->next == NULL && d->sweeps_changes)
+        d->changes.count = 0;
+}
+
+static void begin_sweep(struct resp_worker *w, struct drain *d, bool of_changes)
+{
+    if (of_changes) {
+        d->steps -= (int64_t)d->changes.count * SORT_STEPS;
+        changes_sort(&d->changes);
+    }
+    d->sweeps_changes = of_changes;
+    move_sweep(w, w->tracks.next);
+}
+
+static void continue_sweep(struct resp_worker *w, struct drain *d)
+{
+    struct track *tr = d->next;
+
+    if (d->sweeps_changes && (tr->options & TRACK_BCAST) && d->next_prefix < tr->prefixes_count) {
+        send_prefix(d, tr, tr->prefixes[d->next_prefix++]);
+        return;
+    }
+    if (!d->sweeps_changes)
+        invalidate(tr, SLICE_NONE);
+    move_sweep(w, tr->node.next);
+}
+
+static void send_key(struct resp_worker *w, uint64_t to, uint64_t by, struct slice keys)
 {
     struct session *s = session_find(w, to);
-    struct buf keys = {0};
 
-    if (s == NULL || s->track == NULL || (s->track->options & TRACK_BCAST) ||
-        ((s->track->options & TRACK_NOLOOP) && by == to))
-        return;
-    buf_put_lslice(&keys, key);
-    invalidate(s->track, buf_slice(&keys));
-    buf_fini(&keys);
+    if (s != NULL && s->track != NULL && !(s->track->options & TRACK_BCAST) &&
+        !((s->track->options & TRACK_NOLOOP) && by == to))
+        invalidate(s->track, keys);
 }
 
 static void send_forwarded(struct tracking *t, struct resp_worker *w, uint64_t to, uint64_t from,
@@ -353,55 +493,118 @@ static void send_forwarded(struct tracking *t, struct resp_worker *w, uint64_t t
         enqueue(t, from_worker, INVAL_BROKEN, from, 0, 0, SLICE_NONE);
 }
 
-static void drain_inbox(struct inbox *b, bool by_mail)
+static void begin_entry(struct resp_worker *w, struct drain *d)
 {
-    struct resp_worker *w = &b->t->f->workers[b->worker];
-    struct changes changes = {0};
-    struct buf entries;
-    struct reader r;
+    enum inval_kind kind = reader_u8(&d->rest);
+    uint64_t to = reader_be64(&d->rest), by = reader_be64(&d->rest);
+    unsigned by_worker = reader_be32(&d->rest);
+    struct slice what = reader_lslice(&d->rest);
+
+    CHECK(!d->rest.bad);
+    switch (kind) {
+    case INVAL_KEY:
+        d->readers = reader_of(what);
+        (void)reader_lslice(&d->readers);
+        d->key = slice_of(what.data, what.len - reader_left(&d->readers));
+        d->by = by;
+        break;
+    case INVAL_BCAST:
+        changes_add(&d->changes, what);
+        break;
+    case INVAL_ALL:
+        begin_sweep(w, d, false);
+        break;
+    case INVAL_FORWARD:
+        send_forwarded(w->front->tracking, w, to, by, by_worker, what);
+        break;
+    case INVAL_BROKEN:
+        d->steps -= PUSH_SOCKET_STEPS;
+        if (session_find(w, to) != NULL)
+            send_broken(session_find(w, to));
+        break;
+    }
+}
+
+/* False if the inbox is empty. */
+static bool begin_round(struct inbox *b)
+{
+    struct drain *d = &b->drain;
 
     mutex_lock(&b->mu);
-    entries = b->pending;
+    d->entries = b->pending;
     b->pending = (struct buf){0};
-    b->posted = b->posted && !by_mail;
     mutex_unlock(&b->mu);
-    r = reader_of(buf_slice(&entries));
-    while (reader_left(&r) > 0) {
-        enum inval_kind kind = reader_u8(&r);
-        uint64_t to = reader_be64(&r), by = reader_be64(&r);
-        unsigned by_worker = reader_be32(&r);
-        struct slice what = reader_lslice(&r);
-
-        switch (kind) {
-        case INVAL_KEY:
-            send_key(w, to, by, what);
-            break;
-        case INVAL_BCAST:
-            changes_add(&changes, what);
-            break;
-        case INVAL_ALL:
-            invalidate_all(w);
-            break;
-        case INVAL_FORWARD:
-            send_forwarded(b->t, w, to, by, by_worker, what);
-            break;
-        case INVAL_BROKEN:
-            if (session_find(w, to) != NULL)
-                send_broken(session_find(w, to));
-            break;
-        }
+    if (d->entries.len == 0) {
+        buf_fini(&d->entries);
+        return false;
     }
-    CHECK(!r.bad);
-    if (changes.count != 0)
-        broadcast(w, &changes);
-    mem_free(changes.all);
-    buf_fini(&entries);
+    d->rest = reader_of(buf_slice(&d->entries));
+    d->readers = reader_of(slice_of(d->entries.data, 0));
+    d->begun++;
+    return true;
+}
+
+static void end_round(struct drain *d)
+{
+    buf_fini(&d->entries);
+    buf_fini(&d->matching);
+    mem_free(d->changes.all);
+    d->changes = (struct changes){0};
+    shared_keys_unref(d->shared);
+    d->shared = NULL;
+    d->ended++;
+}
+
+static void drain_inbox(struct inbox *b)
+{
+    struct resp_worker *w = &b->t->f->workers[b->worker];
+    struct drain *d = &b->drain;
+
+    if (d->turn_us != worker_now_us(w->worker)) {
+        d->turn_us = worker_now_us(w->worker);
+        d->steps = PUSH_TURN_STEPS;
+    }
+    while (d->steps > 0 && (d->begun != d->ended || begin_round(b))) {
+        d->steps -= PUSH_TARGET_STEPS;
+        if (d->next != NULL)
+            continue_sweep(w, d);
+        else if (reader_left(&d->readers) != 0)
+            send_key(w, reader_be64(&d->readers), d->by, d->key);
+        else if (reader_left(&d->rest) != 0 && d->changes.count < SWEEP_CHANGES)
+            begin_entry(w, d);
+        else if (d->changes.count != 0)
+            begin_sweep(w, d, true);
+        else
+            end_round(d);
+    }
+}
+
+static void resume_session(struct track *tr)
+{
+    list_remove(&tr->waiting);
+    conn_resume_input(tr->s->c);
 }
 
 static void deliver(struct worker *worker, struct mail *mail)
 {
-    (void)worker;
-    drain_inbox(CONTAINER_OF(mail, struct inbox, mail), true);
+    struct inbox *b = CONTAINER_OF(mail, struct inbox, mail);
+    struct drain *d = &b->drain;
+    bool has_more;
+
+    d->turn_us = 0; /* progress must not depend on the clock */
+    drain_inbox(b);
+    LIST_FOREACH_SAFE (n, &d->waiting) {
+        struct track *tr = LIST_ENTRY(n, struct track, waiting);
+
+        if (tr->awaited_round > d->ended)
+            break;
+        resume_session(tr);
+    }
+    mutex_lock(&b->mu);
+    has_more = b->posted = d->begun != d->ended || b->pending.len != 0;
+    mutex_unlock(&b->mu);
+    if (has_more)
+        worker_post(worker, mail);
 }
 
 void tracking_note_eviction(struct session *s)
@@ -423,15 +626,32 @@ bool tracking_await_eviction(struct exec *x)
     return false;
 }
 
-void tracking_catch_up(struct session *s)
+bool tracking_catch_up(struct session *s)
 {
+    struct inbox *b = inbox_of(s->w);
+    struct track *tr = s->track;
+    bool has_waited = tr->awaited_round != 0 && tr->awaited_input == s->c->bytes_in;
+    uint64_t round;
+
     (void)partitions_take_eviction_request(); /* of another client */
     if (s->track->eviction != 0 &&
         partitions_eviction_has_run(s->w->front->o.partitions, s->track->eviction)) {
         s->track->eviction = 0;
         cluster_retry_end(s);
     }
-    drain_inbox(&s->w->front->tracking->inboxes[worker_index(s->w->worker)], false);
+    tr->awaited_round = 0;
+    mutex_lock(&b->mu);
+    round = b->drain.begun + (b->pending.len != 0);
+    mutex_unlock(&b->mu);
+    if (b->drain.ended < round)
+        drain_inbox(b);
+    if (b->drain.ended >= round || has_waited)
+        return true;
+    tr->awaited_round = round;
+    tr->awaited_input = s->c->bytes_in;
+    list_push_back(&b->drain.waiting, &tr->waiting);
+    conn_pause_input(s->c);
+    return false;
 }
 
 /* ---- changes ---- */
@@ -454,11 +674,39 @@ static uint64_t current_writer(const struct resp_front *f)
     return s == NULL || on_behalf ? 0 : s->c->id;
 }
 
+static unsigned worker_of(uint64_t reader)
+{
+    return reader & ((1u << WORKER_BITS) - 1);
+}
+
+static uint64_t reader_of_session(const struct session *s)
+{
+    return s->c->id << WORKER_BITS | worker_index(s->w->worker);
+}
+
+/* Each worker gets one entry, with one copy of the key. */
 static void notify_readers(struct tracking *t, struct tracked *k, uint64_t by)
 {
-    for (uint32_t i = 0; i < k->count; i++)
-        enqueue(t, k->readers[i] & ((1u << WORKER_BITS) - 1), INVAL_KEY, k->readers[i] >> WORKER_BITS, by, 0,
-                k->node.key);
+    struct buf entry = {0};
+    size_t key_end;
+
+    buf_put_lslice(&entry, k->node.key);
+    key_end = entry.len;
+    while (k->count != 0) {
+        unsigned worker = worker_of(k->readers[0]);
+        uint32_t others = 0;
+
+        entry.len = key_end;
+        for (uint32_t i = 0; i < k->count; i++) {
+            if (worker_of(k->readers[i]) == worker)
+                buf_put_be64(&entry, k->readers[i] >> WORKER_BITS);
+            else
+                k->readers[others++] = k->readers[i];
+        }
+        k->count = others;
+        enqueue(t, worker, INVAL_KEY, 0, by, 0, buf_slice(&entry));
+    }
+    buf_fini(&entry);
     tracked_free(k);
 }
 
@@ -472,7 +720,7 @@ void tracking_flushed(struct resp_front *f)
     struct tracking *t = f->tracking;
 
     if (read_counter(&t->keys) != 0) /* includes keys of clients that stopped tracking */
-        forget_all(t);
+        forget_all(t, true);
     for (unsigned i = 0; i < f->workers_count; i++)
         if (__atomic_load_n(&t->inboxes[i].tracks, __ATOMIC_ACQUIRE) != 0)
             enqueue(t, i, INVAL_ALL, 0, 0, 0, SLICE_NONE);
@@ -631,9 +879,12 @@ static void remember(struct tracking *t, struct slice key, uint64_t reader)
         list_push_back(&st->order, &k->order);
         add(&t->keys, 1);
         add(&t->key_bytes, (int64_t)(sizeof(*k) + key.len));
+        st->key_bytes += sizeof(*k) + key.len;
     }
-    if (add_reader(k, reader))
+    if (add_reader(k, reader)) {
         add(&t->items, 1);
+        st->items++;
+    }
     mutex_unlock(&st->mu);
 }
 
@@ -642,7 +893,7 @@ static void remember_keys(struct exec *x)
 {
     const struct track *tr = x->s->track;
     struct tracking *t = x->w->front->tracking;
-    uint64_t reader = x->s->c->id << WORKER_BITS | worker_index(x->w->worker);
+    uint64_t reader = reader_of_session(x->s);
     struct command_keys keys;
 
     if (!(x->cmd->flags & CMD_READONLY) || (x->cmd->acl & (ACL_SCRIPTING | ACL_PUBSUB)) ||
@@ -678,7 +929,7 @@ void tracking_record(struct exec *x)
 
 static void count_session(struct session *s, int by, unsigned options)
 {
-    struct inbox *b = &s->w->front->tracking->inboxes[worker_index(s->w->worker)];
+    struct inbox *b = inbox_of(s->w);
 
     __atomic_add_fetch(&b->tracks, (uint32_t)by, __ATOMIC_SEQ_CST);
     if (options & TRACK_BCAST)
@@ -738,6 +989,10 @@ void tracking_end(struct session *s)
         return;
     if (!s->sentinel_port)
         count_session(s, -1, tr->options);
+    if (inbox_of(s->w)->drain.next == tr)
+        move_sweep(s->w, tr->node.next);
+    if (list_linked(&tr->waiting))
+        resume_session(tr);
     list_remove(&tr->node);
     for (uint32_t i = 0; i < tr->prefixes_count; i++)
         mem_free((void *)tr->prefixes[i].data);

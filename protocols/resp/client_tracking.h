@@ -9,7 +9,8 @@
  * together (tracking_batch_begin), so that a client gets one message per prefix.
  *
  * Invalidations collect in one inbox per worker, with a single wakeup mail, and are sent after the replies
- * written by then. An inbox that overflows is replaced by an invalidation of all keys. REDIRECT forwards
+ * written by then, within a budget for each loop iteration (push_budget.h).
+ * An inbox that overflows is replaced by an invalidation of all keys. REDIRECT forwards
  * invalidations to the inbox of the target's worker.
  *
  * Without tracking clients, a command costs nothing (resp_front.look_ns) and a change costs one counter
@@ -39,6 +40,9 @@ struct track {
     struct buf late;   /* lslices of keys: invalidations deferred until a served blocking command replies */
     struct slice *prefixes; /* owned, as is each prefix; ascending */
     uint32_t prefixes_count;
+    struct list waiting;    /* linked while tracking_catch_up has paused its input */
+    uint64_t awaited_round; /* of the inbox; 0: none */
+    uint64_t awaited_input; /* conn.bytes_in at that time */
 };
 
 struct tracking *tracking_new(struct resp_front *f);
@@ -49,8 +53,9 @@ void tracking_free(struct tracking *t);
 void tracking_begin(struct session *s, unsigned options, uint64_t redirect, unsigned redirect_worker,
                     const struct slice *prefixes, uint32_t n);
 void tracking_end(struct session *s); /* no-op if tracking is off */
-/* Before a session's commands run, sends invalidations for all writes that may have been acknowledged. */
-void tracking_catch_up(struct session *s);
+/* Before a session's commands run, sends invalidations for all writes that may have been acknowledged.
+ * False: there are too many for one loop iteration, and its input is paused until they are sent. */
+bool tracking_catch_up(struct session *s);
 /* Call after a tracking session's input was executed. */
 void tracking_note_eviction(struct session *s);
 /* Redis evicts before the command that follows a write, so the invalidations precede that command's reply.

@@ -10,10 +10,11 @@
 #include "protocols/resp/admin/topology_events.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/pattern_index.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/primary/sentinel.h"
 
-enum { SUBSCRIPTION_BYTES = 200 }; /* about, without the name */
+enum { SUBSCRIPTION_BYTES = 400 }; /* about, without the name */
 
 static const struct {
     const char *subscribe, *unsubscribe;
@@ -45,7 +46,8 @@ static void subscribe_all(struct exec *x, enum pubsub_kind kind)
         return;
     }
     for (uint32_t i = 1; i < x->argc; i++)
-        bytes += SUBSCRIPTION_BYTES + 4 * x->argv[i].len; /* channel, subscription, reply, lookup */
+        bytes += SUBSCRIPTION_BYTES + 4 * x->argv[i].len + /* channel, subscription, reply, lookup */
+                 (kind == PUBSUB_PATTERN ? 2 * MIN_OF(x->argv[i].len, (size_t)PATTERN_PREFIX_MAX) : 0);
     if (!exec_claim(x, bytes))
         return;
     for (uint32_t i = 1; i < x->argc; i++) {
@@ -125,27 +127,14 @@ void cmd_sunsubscribe(struct exec *x)
 
 /* ---- publishing ---- */
 
-/* To other nodes: u8 kind, lslice channel, the rest is the payload. */
-static int cast(struct exec *x, enum pubsub_kind kind)
+static bool must_wait(struct resp_front *f)
 {
-    const struct resp_options *o = &x->w->front->o;
-    struct buf b = {0};
-    int err;
-
-    if (o->cast == NULL)
-        return 0;
-    buf_put_u8(&b, (uint8_t)kind);
-    buf_put_lslice(&b, x->argv[1]);
-    buf_put_slice(&b, x->argv[2]);
-    err = o->cast(o->cast_arg, buf_slice(&b));
-    buf_fini(&b);
-    return err;
+    return pubsub_is_behind(f) || (f->o.crowded != NULL && f->o.crowded(f->o.cast_arg));
 }
 
 /* All nodes get it, or none. */
 static void publish(struct exec *x, enum pubsub_kind kind)
 {
-    const struct resp_options *o = &x->w->front->o;
     int err;
 
     if (slice_eq(x->argv[1], SLICE_LIT(EVENTS_CHANNEL))) {
@@ -156,25 +145,13 @@ static void publish(struct exec *x, enum pubsub_kind kind)
         reply_error(&x->r, "NOPERM only the server publishes Sentinel events");
         return;
     }
-    if (o->crowded != NULL && !x->in_exec && o->crowded(o->cast_arg) && cluster_retry_later(x))
+    if (!x->in_exec && must_wait(x->w->front) && cluster_retry_later(x))
         return;
-    err = cast(x, kind);
+    err = pubsub_cast(x->w->front, kind, x->argv[1], x->argv[2]);
     if (err != 0)
         reply_err(&x->r, err);
     else
-        reply_int(&x->r, (int64_t)pubsub_publish(x->w->front, kind, x->argv[1], x->argv[2]));
-}
-
-int resp_front_receive(struct resp_front *f, struct slice message)
-{
-    struct reader r = reader_of(message);
-    uint8_t kind = reader_u8(&r);
-    struct slice channel = reader_lslice(&r);
-
-    if (r.bad || (kind != PUBSUB_CHANNEL && kind != PUBSUB_SHARD))
-        return ERR_MALFORMED;
-    pubsub_publish(f, (enum pubsub_kind)kind, channel, reader_slice(&r, reader_left(&r)));
-    return 0;
+        pubsub_publish(x, kind, x->argv[1], x->argv[2]);
 }
 
 void cmd_publish(struct exec *x)

@@ -87,7 +87,7 @@ static void worker_init(struct resp_front *f, unsigned i)
     w->worker = workers_get(f->o.workers, i);
     w->first_db = database_of(f, 0);
     w->parser = request_parser_new();
-    w->pubsub = pubsub_worker_new();
+    w->pubsub = pubsub_worker_new(w);
     w->acl = acl_new(!f->o.cluster_mode && (f->o.config == NULL || f->o.config->node_definitions.count == 0));
     list_init(&w->monitors);
     list_init(&w->tracks);

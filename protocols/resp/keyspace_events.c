@@ -48,7 +48,7 @@ void notify_text(uint32_t set, char text[24])
     text[n] = '\0';
 }
 
-/* Returns whether it had subscribers. */
+/* Returns whether it may have subscribers. */
 static bool publish_to(struct resp_front *f, const char *what, uint32_t db, struct slice name,
                        struct slice message)
 {
@@ -62,7 +62,7 @@ static bool publish_to(struct resp_front *f, const char *what, uint32_t db, stru
         buf_clear(&channel);
         buf_printf(&channel, "__%s@%d__:", what, event.is_named_0 ? 0 : event.binding - 1);
         buf_put_slice(&channel, name);
-        received |= pubsub_publish_event(f, event, buf_slice(&channel), message) != 0;
+        received |= pubsub_publish_event(f, event, buf_slice(&channel), message);
     }
     buf_fini(&channel);
     return received;

@@ -155,6 +155,13 @@ libresp_a_SOURCES = \
 	%D%/admin/pause.h \
 	%D%/pubsub.c \
 	%D%/pubsub.h \
+	%D%/pubsub_backlog.c \
+	%D%/pubsub_delivery.c \
+	%D%/pubsub_private.h \
+	%D%/pattern_index.c \
+	%D%/pattern_index.h \
+	%D%/push_budget.c \
+	%D%/push_budget.h \
 	%D%/missing_commands.c \
 	%D%/missing_commands.def \
 	%D%/missing_commands.h \

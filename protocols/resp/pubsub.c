@@ -1,70 +1,21 @@
 #include "protocols/resp/pubsub.h"
 
+#include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
-#include "protocols/resp/strmap.h"
+#include "protocols/resp/pubsub_private.h"
+#include "protocols/resp/push_budget.h"
 
-enum { STRIPES = 64 };
+/* A transaction or script cannot wait for the number of receivers. It stops counting after some milliseconds. */
+enum { UNINTERRUPTED_STEPS = 4000000 };
 
 /* A channel or pattern in the directory. */
 struct channel {
     struct strnode node;
-    struct list link; /* patterns: in the list that PUBLISH walks */
+    struct pattern_entry pattern;
     uint64_t total;
-    uint32_t per_worker[]; /* subscribers on each worker; the name behind */
-};
-
-struct stripe {
-    struct mutex mu;
-    struct strmap channels;
-} __attribute__((aligned(64)));
-
-struct pubsub {
-    unsigned workers;
-    struct stripe stripes[STRIPES];
-    struct stripe patterns;
-    struct list pattern_list; /* under patterns.mu */
-    uint64_t pattern_count;   /* atomic: PUBLISH looks before it locks */
-    uint64_t channel_count, shard_count, client_count; /* atomic */
-    struct stripe shards[STRIPES];
-};
-
-/* A channel or pattern as a worker has it. */
-struct topic {
-    struct strnode node;
-    struct list sessions; /* struct subscription.peers */
-    enum pubsub_kind kind;
-    /* the name behind */
-};
-
-struct subscription {
-    struct strnode node; /* by session id, kind and name */
-    struct list peers;   /* in its topic */
-    struct list mine;    /* in its session */
-    struct topic *topic;
-    struct session *s;
-    /* the key behind: 8 bytes of connection id, 1 of kind, the name */
-};
-
-struct pubsub_worker {
-    struct strmap topics[PUBSUB_KINDS];
-    struct strmap sentinel_topics[PUBSUB_KINDS]; /* of Sentinel ports; publishing never searches them */
-    struct strmap subscriptions;
-};
-
-/* A published message, one for all workers. */
-struct message {
-    uint32_t refs; /* atomic */
-    struct resp_front *front;
-    enum pubsub_kind kind; /* PUBSUB_CHANNEL (patterns too) or PUBSUB_SHARD */
-    struct pubsub_event event;
-    struct slice channel, payload; /* in the same allocation */
-    struct delivery {
-        struct mail mail;
-        struct message *message;
-        bool to_channel, to_patterns;
-    } deliveries[];
+    uint32_t per_worker[]; /* subscribers on each worker; the name follows */
 };
 
 struct pubsub *pubsub_new(unsigned workers)
@@ -72,12 +23,11 @@ struct pubsub *pubsub_new(unsigned workers)
     struct pubsub *ps = mem_zalloc(sizeof(*ps));
 
     ps->workers = workers;
-    for (int i = 0; i < STRIPES; i++) {
+    for (int i = 0; i < PUBSUB_STRIPES; i++) {
         mutex_init(&ps->stripes[i].mu);
         mutex_init(&ps->shards[i].mu);
     }
     mutex_init(&ps->patterns.mu);
-    list_init(&ps->pattern_list);
     return ps;
 }
 
@@ -85,7 +35,7 @@ void pubsub_free(struct pubsub *ps)
 {
     if (ps == NULL)
         return;
-    for (int i = 0; i < STRIPES; i++) {
+    for (int i = 0; i < PUBSUB_STRIPES; i++) {
         CHECK(ps->stripes[i].channels.count == 0 && ps->shards[i].channels.count == 0);
         mutex_fini(&ps->stripes[i].mu);
         mutex_fini(&ps->shards[i].mu);
@@ -94,9 +44,14 @@ void pubsub_free(struct pubsub *ps)
     mem_free(ps);
 }
 
-struct pubsub_worker *pubsub_worker_new(void)
+struct pubsub_worker *pubsub_worker_new(struct resp_worker *w)
 {
-    return mem_zalloc(sizeof(struct pubsub_worker));
+    struct pubsub_worker *pw = mem_zalloc(sizeof(*pw));
+
+    pw->w = w;
+    pubsub_delivery_init(pw);
+    pubsub_backlog_worker_init(pw);
+    return pw;
 }
 
 void pubsub_worker_free(struct pubsub_worker *pw)
@@ -104,12 +59,14 @@ void pubsub_worker_free(struct pubsub_worker *pw)
     if (pw == NULL)
         return;
     CHECK(pw->subscriptions.count == 0);
+    pubsub_delivery_fini(pw);
+    mem_free(pw->throttled);
     mem_free(pw);
 }
 
 /* ---- the directory ---- */
 
-static struct stripe *stripe_of(struct pubsub *ps, struct slice name, enum pubsub_kind kind)
+static struct channel_stripe *stripe_of(struct pubsub *ps, struct slice name, enum pubsub_kind kind)
 {
     if (kind == PUBSUB_PATTERN)
         return &ps->patterns;
@@ -118,7 +75,7 @@ static struct stripe *stripe_of(struct pubsub *ps, struct slice name, enum pubsu
 
 static void directory_add(struct pubsub *ps, struct slice name, enum pubsub_kind kind, unsigned worker)
 {
-    struct stripe *st = stripe_of(ps, name, kind);
+    struct channel_stripe *st = stripe_of(ps, name, kind);
     struct strnode *n;
     struct channel *ch;
 
@@ -135,7 +92,7 @@ static void directory_add(struct pubsub *ps, struct slice name, enum pubsub_kind
         ch->node.key = slice_of((uint8_t *)ch + head, name.len);
         strmap_add(&st->channels, &ch->node);
         if (kind == PUBSUB_PATTERN) {
-            list_push_back(&ps->pattern_list, &ch->link);
+            pattern_index_add(&ps->pattern_index, &ch->pattern, ch->node.key);
             __atomic_add_fetch(&ps->pattern_count, 1, __ATOMIC_RELEASE);
         } else {
             __atomic_add_fetch(kind == PUBSUB_CHANNEL ? &ps->channel_count : &ps->shard_count, 1, __ATOMIC_RELAXED);
@@ -148,7 +105,7 @@ static void directory_add(struct pubsub *ps, struct slice name, enum pubsub_kind
 
 static void directory_remove(struct pubsub *ps, struct slice name, enum pubsub_kind kind, unsigned worker)
 {
-    struct stripe *st = stripe_of(ps, name, kind);
+    struct channel_stripe *st = stripe_of(ps, name, kind);
     struct channel *ch;
     struct strnode *n;
 
@@ -160,11 +117,12 @@ static void directory_remove(struct pubsub *ps, struct slice name, enum pubsub_k
     ch->per_worker[worker]--;
     if (--ch->total == 0) {
         strmap_remove(&st->channels, n);
-        list_remove(&ch->link);
-        if (kind == PUBSUB_PATTERN)
+        if (kind == PUBSUB_PATTERN) {
+            pattern_index_remove(&ps->pattern_index, &ch->pattern, NULL);
             __atomic_sub_fetch(&ps->pattern_count, 1, __ATOMIC_RELEASE);
-        else
+        } else {
             __atomic_sub_fetch(kind == PUBSUB_CHANNEL ? &ps->channel_count : &ps->shard_count, 1, __ATOMIC_RELAXED);
+        }
         mem_free(ch);
     }
     mutex_unlock(&st->mu);
@@ -192,166 +150,193 @@ uint64_t pubsub_client_count(struct resp_front *f)
 
 /* ---- publishing ---- */
 
-static void message_unref(struct message *m)
-{
-    if (__atomic_sub_fetch(&m->refs, 1, __ATOMIC_ACQ_REL) == 0)
-        mem_free(m);
-}
-
-/* A bound session gets only its database's events, under the index that it uses for it. */
-static bool hears(const struct session *s, struct pubsub_event event)
-{
-    if (event.binding == 0 || s->binding == 0)
-        return !event.is_named_0;
-    return s->binding == event.binding && event.is_named_0 == (event.binding != 1 && !s->uses_real_index);
-}
-
-static void write_message(struct session *s, const struct topic *t, const struct message *m)
-{
-    struct reply r;
-
-    if (!hears(s, m->event) || (s->acl != NULL && !acl_shows_message(s, m->channel, m->payload)) || !session_may_push(s))
-        return;
-    r = session_reply(s);
-    reply_push(&r, t->kind == PUBSUB_PATTERN ? 4 : 3);
-    if (t->kind == PUBSUB_PATTERN) {
-        reply_bulk(&r, SLICE_LIT("pmessage"));
-        reply_bulk(&r, t->node.key);
-    } else {
-        reply_bulk_str(&r, t->kind == PUBSUB_SHARD ? "smessage" : "message");
-    }
-    reply_bulk(&r, m->channel);
-    reply_bulk(&r, m->payload);
-}
-
-static uint64_t write_to_topic(struct topic *t, struct message *m)
-{
-    uint64_t n = 0;
-
-    LIST_FOREACH (node, &t->sessions) {
-        write_message(LIST_ENTRY(node, struct subscription, peers)->s, t, m);
-        n++;
-    }
-    return n;
-}
-
 void pubsub_send(struct session *s, struct slice channel, struct slice payload, bool to_patterns)
 {
-    const struct message m = {.channel = channel, .payload = payload};
-
+    if (s->acl != NULL && !acl_shows_message(s, channel, payload))
+        return;
     LIST_FOREACH (node, &s->subscriptions) {
         const struct topic *t = LIST_ENTRY(node, struct subscription, mine)->topic;
+        bool matches = (t->kind == PUBSUB_CHANNEL && slice_eq(t->node.key, channel)) ||
+                       (t->kind == PUBSUB_PATTERN && to_patterns && slice_glob(t->node.key, channel, false));
 
-        if ((t->kind == PUBSUB_CHANNEL && slice_eq(t->node.key, channel)) ||
-            (t->kind == PUBSUB_PATTERN && to_patterns && slice_glob(t->node.key, channel, false)))
-            write_message(s, t, &m);
+        if (matches && session_may_push(s)) {
+            struct reply r = session_reply(s);
+
+            pubsub_delivery_write_head(&r, t);
+            reply_bulk(&r, channel);
+            reply_bulk(&r, payload);
+        }
     }
 }
 
-struct pattern_walk {
-    struct message *m;
-    uint64_t n;
-};
-
-static void write_if_matching(struct strnode *n, void *arg)
+static bool patterns_apply(struct resp_front *f, enum pubsub_kind kind)
 {
-    struct pattern_walk *walk = arg;
-    struct topic *t = CONTAINER_OF(n, struct topic, node);
-
-    if (slice_glob(n->key, walk->m->channel, false))
-        walk->n += write_to_topic(t, walk->m);
+    return kind == PUBSUB_CHANNEL && pubsub_pattern_count(f) != 0;
 }
 
-static void deliver(struct worker *worker, struct mail *mail)
+/* NULL if the message can have no receiver. */
+static struct message *message_if_heard(struct resp_front *f, enum pubsub_kind kind, struct slice channel,
+                                        struct slice payload)
 {
-    struct delivery *d = CONTAINER_OF(mail, struct delivery, mail);
-    struct message *m = d->message;
-    struct pubsub_worker *pw = m->front->workers[worker_index(worker)].pubsub;
-    struct pattern_walk walk = {m, 0};
-    struct strnode *n;
-
-    if (d->to_channel && (n = strmap_find(&pw->topics[m->kind], m->channel)) != NULL)
-        walk.n += write_to_topic(CONTAINER_OF(n, struct topic, node), m);
-    if (d->to_patterns)
-        strmap_each(&pw->topics[PUBSUB_PATTERN], write_if_matching, &walk);
-    metrics_add(METRIC_PUBSUB_MESSAGES, walk.n);
-    message_unref(m);
+    if (!patterns_apply(f, kind) && pubsub_subscribers(f, kind, channel) == 0)
+        return NULL;
+    return pubsub_message_new(f, kind, channel, payload);
 }
 
-static uint64_t publish(struct resp_front *f, enum pubsub_kind kind, struct pubsub_event event, struct slice channel,
-                        struct slice payload)
+/* Leaves the matching to the workers. */
+static void address_all_patterns(struct message *m)
 {
-    struct pubsub *ps = f->pubsub;
-    struct stripe *st = stripe_of(ps, channel, kind);
-    struct message *m = NULL;
-    uint64_t total = 0;
+    struct resp_front *f = m->front;
+
+    for (unsigned w = 0; w < f->pubsub->workers; w++)
+        m->deliveries[w].to_patterns = __atomic_load_n(&f->workers[w].pubsub->has_patterns, __ATOMIC_ACQUIRE);
+}
+
+/* Adds the subscriptions of matching patterns to *receivers. Returns false if the steps did not suffice for all. */
+static bool address_matching_patterns(struct message *m, int64_t *steps, uint64_t *receivers)
+{
+    struct pubsub *ps = m->front->pubsub;
+    struct pattern_search search = {.text = m->channel};
+    struct pattern_entry *e;
+
+    mutex_lock(&ps->patterns.mu);
+    while ((e = pattern_search_next(&ps->pattern_index, &search, steps)) != NULL) {
+        const struct channel *ch = CONTAINER_OF(e, struct channel, pattern);
+
+        *receivers += ch->total;
+        *steps -= ps->workers;
+        for (unsigned w = 0; w < ps->workers; w++)
+            m->deliveries[w].to_patterns |= ch->per_worker[w] != 0;
+    }
+    mutex_unlock(&ps->patterns.mu);
+    if (!search.is_done)
+        address_all_patterns(m);
+    return search.is_done;
+}
+
+/* Adds the channel's subscribers to `receivers`, and returns the sum. Takes the message. */
+static uint64_t post(struct message *m, uint64_t receivers)
+{
+    struct pubsub *ps = m->front->pubsub;
+    struct channel_stripe *st = stripe_of(ps, m->channel, m->kind);
     struct strnode *n;
-    bool patterns = kind == PUBSUB_CHANNEL && __atomic_load_n(&ps->pattern_count, __ATOMIC_ACQUIRE) != 0;
 
     mutex_lock(&st->mu);
-    n = strmap_find(&st->channels, channel);
-    if (n == NULL && !patterns) {
-        mutex_unlock(&st->mu);
-        return 0;
-    }
-    m = mem_zalloc(sizeof(*m) + sizeof(m->deliveries[0]) * ps->workers + channel.len + payload.len);
-    m->refs = 1;
-    m->front = f;
-    m->kind = kind;
-    m->event = event;
-    {
-        uint8_t *p = (uint8_t *)&m->deliveries[ps->workers];
-
-        if (channel.len != 0)
-            memcpy(p, channel.data, channel.len);
-        if (payload.len != 0)
-            memcpy(p + channel.len, payload.data, payload.len);
-        m->channel = slice_of(p, channel.len);
-        m->payload = slice_of(p + channel.len, payload.len);
-    }
+    n = strmap_find(&st->channels, m->channel);
     if (n != NULL) {
-        struct channel *ch = CONTAINER_OF(n, struct channel, node);
+        const struct channel *ch = CONTAINER_OF(n, struct channel, node);
 
-        total += ch->total;
+        receivers += ch->total;
+        if (m->reply != NULL)
+            m->reply->receivers = ch->total;
         for (unsigned w = 0; w < ps->workers; w++)
             m->deliveries[w].to_channel = ch->per_worker[w] != 0;
     }
-    if (patterns) {
-        mutex_lock(&ps->patterns.mu);
-        LIST_FOREACH (node, &ps->pattern_list) {
-            struct channel *ch = LIST_ENTRY(node, struct channel, link);
-
-            if (!slice_glob(ch->node.key, channel, false))
-                continue;
-            total += ch->total;
-            for (unsigned w = 0; w < ps->workers; w++)
-                m->deliveries[w].to_patterns = m->deliveries[w].to_patterns || ch->per_worker[w] != 0;
-        }
-        mutex_unlock(&ps->patterns.mu);
-    }
-    for (unsigned w = 0; w < ps->workers; w++) {
-        struct delivery *d = &m->deliveries[w];
-
-        if (!d->to_channel && !d->to_patterns)
-            continue;
-        d->message = m;
-        d->mail.deliver = deliver;
-        __atomic_add_fetch(&m->refs, 1, __ATOMIC_RELAXED);
-        worker_post(f->workers[w].worker, &d->mail);
-    }
+    pubsub_message_post(m, receivers);
     mutex_unlock(&st->mu);
-    message_unref(m);
-    return total;
+    pubsub_message_release(m);
+    return receivers;
 }
 
-uint64_t pubsub_publish(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload)
+static void send_pending_reply(struct worker *worker, struct mail *mail)
 {
-    return publish(f, kind, (struct pubsub_event){0}, channel, payload);
+    struct pending_reply *p = CONTAINER_OF(mail, struct pending_reply, mail);
+    struct session *s = session_find(p->w, p->conn_id);
+
+    (void)worker;
+    if (s != NULL) {
+        struct reply r = session_answer(s);
+
+        reply_int(&r, (int64_t)p->receivers);
+        session_unblock(s);
+    }
+    mem_free(p);
 }
 
-uint64_t pubsub_publish_event(struct resp_front *f, struct pubsub_event event, struct slice channel, struct slice payload)
+/* All PUBLISH commands of one loop iteration share a budget. */
+static int64_t *counting_steps(struct resp_worker *w)
 {
-    return publish(f, PUBSUB_CHANNEL, event, channel, payload);
+    struct pubsub_worker *pw = w->pubsub;
+
+    if (pw->turn_us != worker_now_us(w->worker)) {
+        pw->turn_us = worker_now_us(w->worker);
+        pw->counting_steps = PUSH_TURN_STEPS;
+    }
+    return &pw->counting_steps;
+}
+
+void pubsub_publish(struct exec *x, enum pubsub_kind kind, struct slice channel, struct slice payload)
+{
+    struct message *m = message_if_heard(x->w->front, kind, channel, payload);
+    int64_t uninterrupted = UNINTERRUPTED_STEPS;
+    uint64_t receivers = 0;
+
+    if (m == NULL) {
+        reply_int(&x->r, 0);
+    } else if (!patterns_apply(m->front, kind) ||
+               address_matching_patterns(m, x->in_exec ? &uninterrupted : counting_steps(x->w), &receivers) ||
+               x->in_exec) {
+        reply_int(&x->r, (int64_t)post(m, receivers));
+    } else {
+        m->reply = mem_alloc(sizeof(*m->reply));
+        *m->reply = (struct pending_reply){.mail.deliver = send_pending_reply, .w = x->w, .conn_id = x->s->c->id};
+        session_block(x->s);
+        x->outcome = EXEC_BLOCKED;
+        (void)post(m, receivers);
+    }
+}
+
+static bool publish_unmatched(struct resp_front *f, enum pubsub_kind kind, struct pubsub_event event,
+                              struct slice channel, struct slice payload)
+{
+    struct message *m = message_if_heard(f, kind, channel, payload);
+
+    if (m == NULL)
+        return false;
+    m->event = event;
+    if (patterns_apply(f, kind))
+        address_all_patterns(m);
+    (void)post(m, 0);
+    return true;
+}
+
+bool pubsub_publish_event(struct resp_front *f, struct pubsub_event event, struct slice channel, struct slice payload)
+{
+    return publish_unmatched(f, PUBSUB_CHANNEL, event, channel, payload);
+}
+
+/* Between nodes: u8 kind, lslice channel, the rest is the payload. Or only u8 PUBSUB_CAST_PAUSE. */
+int pubsub_cast(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload)
+{
+    struct buf b = {0};
+    int err;
+
+    if (f->o.cast == NULL)
+        return 0;
+    buf_put_u8(&b, (uint8_t)kind);
+    buf_put_lslice(&b, channel);
+    buf_put_slice(&b, payload);
+    err = f->o.cast(f->o.cast_arg, buf_slice(&b));
+    buf_fini(&b);
+    return err;
+}
+
+int resp_front_receive(struct resp_front *f, struct slice message)
+{
+    struct reader r = reader_of(message);
+    uint8_t kind = reader_u8(&r);
+    struct slice channel;
+
+    if (kind == PUBSUB_CAST_PAUSE) {
+        pubsub_backlog_heed_warning(f);
+        return 0;
+    }
+    channel = reader_lslice(&r);
+    if (r.bad || (kind != PUBSUB_CHANNEL && kind != PUBSUB_SHARD))
+        return ERR_MALFORMED;
+    pubsub_backlog_warn_nodes(f);
+    (void)publish_unmatched(f, kind, (struct pubsub_event){0}, channel, reader_slice(&r, reader_left(&r)));
+    return 0;
 }
 
 /* ---- subscribing ---- */
@@ -376,38 +361,71 @@ static struct strmap *topics_of(const struct session *s, enum pubsub_kind kind)
     return s->sentinel_port ? &s->w->pubsub->sentinel_topics[kind] : &s->w->pubsub->topics[kind];
 }
 
+static struct topic *find_or_add_topic(struct session *s, enum pubsub_kind kind, struct slice name)
+{
+    struct pubsub_worker *pw = s->w->pubsub;
+    struct strnode *n = strmap_find(topics_of(s, kind), name);
+    size_t head = sizeof(struct topic) + (kind == PUBSUB_PATTERN ? sizeof(struct pattern_entry) : 0);
+    struct topic *t;
+
+    if (n != NULL)
+        return CONTAINER_OF(n, struct topic, node);
+    t = mem_zalloc(head + name.len);
+    if (name.len != 0)
+        memcpy((uint8_t *)t + head, name.data, name.len);
+    t->node.key = slice_of((uint8_t *)t + head, name.len);
+    t->kind = kind;
+    list_init(&t->subscriptions);
+    strmap_add(topics_of(s, kind), &t->node);
+    if (kind == PUBSUB_PATTERN && !s->sentinel_port) {
+        pattern_index_add(&pw->pattern_index, t->pattern, t->node.key);
+        __atomic_store_n(&pw->has_patterns, true, __ATOMIC_RELEASE);
+    }
+    return t;
+}
+
+static void remove_topic(struct session *s, struct topic *t)
+{
+    struct pubsub_worker *pw = s->w->pubsub;
+
+    strmap_remove(topics_of(s, t->kind), &t->node);
+    if (t->kind == PUBSUB_PATTERN && !s->sentinel_port) {
+        pattern_index_remove(&pw->pattern_index, t->pattern, &pw->round.search);
+        __atomic_store_n(&pw->has_patterns, pw->topics[PUBSUB_PATTERN].count != 0, __ATOMIC_RELEASE);
+    }
+    mem_free(t);
+}
+
+static struct subscriber *find_or_add_subscriber(struct session *s)
+{
+    struct subscriber *subscriber;
+
+    if (!list_empty(&s->subscriptions))
+        return LIST_ENTRY(s->subscriptions.next, struct subscription, mine)->subscriber;
+    subscriber = mem_zalloc(sizeof(*subscriber));
+    subscriber->s = s;
+    return subscriber;
+}
+
 bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice name)
 {
     struct pubsub_worker *pw = s->w->pubsub;
     struct buf b = {0};
     struct slice key = subscription_key(s, name, kind, &b);
     struct subscription *sub;
-    struct strnode *n;
-    struct topic *t;
 
     if (strmap_find(&pw->subscriptions, key) != NULL) {
         buf_fini(&b);
         return false;
     }
-    n = strmap_find(topics_of(s, kind), name);
-    if (n != NULL) {
-        t = CONTAINER_OF(n, struct topic, node);
-    } else {
-        t = mem_zalloc(sizeof(*t) + name.len);
-        if (name.len != 0)
-            memcpy(t + 1, name.data, name.len);
-        t->node.key = slice_of(t + 1, name.len);
-        t->kind = kind;
-        list_init(&t->sessions);
-        strmap_add(topics_of(s, kind), &t->node);
-    }
     sub = mem_zalloc(sizeof(*sub) + key.len);
     memcpy(sub + 1, key.data, key.len);
     sub->node.key = slice_of(sub + 1, key.len);
-    sub->topic = t;
-    sub->s = s;
+    sub->topic = find_or_add_topic(s, kind, name);
+    sub->subscriber = find_or_add_subscriber(s);
+    sub->first_message = pubsub_delivery_next_number(pw);
     strmap_add(&pw->subscriptions, &sub->node);
-    list_push_back(&t->sessions, &sub->peers);
+    list_push_back(&sub->topic->subscriptions, &sub->peers);
     list_push_back(&s->subscriptions, &sub->mine);
     buf_fini(&b);
     if (!s->sentinel_port)
@@ -420,7 +438,8 @@ bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice nam
 
 static void unsubscribe(struct subscription *sub)
 {
-    struct session *s = sub->s;
+    struct subscriber *subscriber = sub->subscriber;
+    struct session *s = subscriber->s;
     struct pubsub_worker *pw = s->w->pubsub;
     struct topic *t = sub->topic;
 
@@ -430,13 +449,14 @@ static void unsubscribe(struct subscription *sub)
     if (!session_is_subscribed(s))
         __atomic_sub_fetch(&s->w->front->pubsub->client_count, 1, __ATOMIC_RELAXED);
     strmap_remove(&pw->subscriptions, &sub->node);
-    list_remove(&sub->peers);
     list_remove(&sub->mine);
-    if (list_empty(&t->sessions)) {
-        strmap_remove(topics_of(s, t->kind), &t->node);
-        mem_free(t);
+    pubsub_delivery_retire(pw, sub);
+    if (list_empty(&t->subscriptions))
+        remove_topic(s, t);
+    if (list_empty(&s->subscriptions)) {
+        list_remove(&subscriber->waiting);
+        mem_free(subscriber);
     }
-    mem_free(sub);
 }
 
 bool pubsub_all(struct session *s, bool (*fn)(enum pubsub_kind kind, struct slice name, void *arg), void *arg)
@@ -485,30 +505,27 @@ bool pubsub_unsubscribe_any(struct session *s, enum pubsub_kind kind, struct buf
 
 /* ---- looking ---- */
 
-struct name_walk {
-    void (*fn)(struct slice name, void *arg);
-    void *arg;
-};
-
-static void visit_name(struct strnode *n, void *arg)
+static void copy_name(struct strnode *n, void *names)
 {
-    struct name_walk *walk = arg;
-
-    walk->fn(n->key, walk->arg);
+    buf_put_lslice(names, n->key);
 }
 
+/* `fn` may be slow, and data threads need the stripes. */
 void pubsub_each(struct resp_front *f, enum pubsub_kind kind, void (*fn)(struct slice name, void *arg), void *arg)
 {
-    struct stripe *all = kind == PUBSUB_SHARD ? f->pubsub->shards : f->pubsub->stripes;
+    struct channel_stripe *all = kind == PUBSUB_SHARD ? f->pubsub->shards : f->pubsub->stripes;
+    struct buf names = {0};
 
     CHECK(kind != PUBSUB_PATTERN);
-    for (int i = 0; i < STRIPES; i++) {
-        struct name_walk walk = {fn, arg};
-
+    for (int i = 0; i < PUBSUB_STRIPES; i++) {
+        buf_clear(&names);
         mutex_lock(&all[i].mu);
-        strmap_each(&all[i].channels, visit_name, &walk);
+        strmap_each(&all[i].channels, copy_name, &names);
         mutex_unlock(&all[i].mu);
+        for (struct reader r = reader_of(buf_slice(&names)); reader_left(&r) > 0;)
+            fn(reader_lslice(&r), arg);
     }
+    buf_fini(&names);
 }
 
 void pubsub_each_subscriber(struct resp_worker *w, struct slice channel, void (*fn)(struct session *s, void *arg),
@@ -518,13 +535,13 @@ void pubsub_each_subscriber(struct resp_worker *w, struct slice channel, void (*
 
     if (n == NULL)
         return;
-    LIST_FOREACH (node, &CONTAINER_OF(n, struct topic, node)->sessions)
-        fn(LIST_ENTRY(node, struct subscription, peers)->s, arg);
+    LIST_FOREACH (node, &CONTAINER_OF(n, struct topic, node)->subscriptions)
+        fn(LIST_ENTRY(node, struct subscription, peers)->subscriber->s, arg);
 }
 
 uint64_t pubsub_subscribers(struct resp_front *f, enum pubsub_kind kind, struct slice name)
 {
-    struct stripe *st = stripe_of(f->pubsub, name, kind);
+    struct channel_stripe *st = stripe_of(f->pubsub, name, kind);
     struct strnode *n;
     uint64_t total;
 
@@ -570,10 +587,10 @@ void pubsub_end_shards(struct resp_worker *w, bool (*gone)(struct slice name, vo
         buf_clear(&name);
         buf_put_slice(&name, t->node.key);
         do {
-            struct subscription *sub = LIST_ENTRY(t->sessions.next, struct subscription, peers);
-            struct session *s = sub->s;
+            struct subscription *sub = LIST_ENTRY(t->subscriptions.next, struct subscription, peers);
+            struct session *s = sub->subscriber->s;
 
-            last = t->sessions.next == t->sessions.prev; /* the topic goes with it */
+            last = t->subscriptions.next == t->subscriptions.prev; /* the topic goes with it */
             unsubscribe(sub);
             pubsub_confirm(s, "sunsubscribe", buf_slice(&name), s->shard_channels);
         } while (!last);

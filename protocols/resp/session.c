@@ -396,8 +396,10 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
     worker_note_reply(c->worker);
     if (!transaction_in_pieces(s))
         binding_check_if_changed(s);
-    if (GM_UNLIKELY(s->track != NULL))
-        tracking_catch_up(s);
+    if (GM_UNLIKELY(s->track != NULL) && !tracking_catch_up(s)) {
+        s->foreseen = SLICE_NONE;
+        return 0;
+    }
     w->current = s;
     w->current_len = len;
     if (GM_UNLIKELY(hold_wanted(w->front)))

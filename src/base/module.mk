@@ -12,7 +12,7 @@ libbase_a_SOURCES = \
 	%D%/no_effect.c %D%/no_effect.h \
 	%D%/partition_array.c %D%/partition_array.h %D%/slots.h \
 	%D%/memory_barrier.h %D%/fileio.c %D%/fileio.h %D%/futex_lock.c %D%/futex_lock.h %D%/hash.c %D%/hash.h %D%/list.h %D%/mem.c %D%/mem.h %D%/mutex.h %D%/suggest.c %D%/suggest.h %D%/find_process_on_port.c %D%/find_process_on_port.h \
-	%D%/listener_policy.h %D%/local_peer.c %D%/local_peer.h %D%/backoff.c %D%/backoff.h %D%/rand.c %D%/rand.h %D%/engine_reserve.c %D%/engine_reserve.h %D%/service_thread.c %D%/service_thread.h %D%/slice.c %D%/slice.h \
+	%D%/listener_policy.h %D%/local_peer.c %D%/local_peer.h %D%/backoff.c %D%/backoff.h %D%/rand.c %D%/rand.h %D%/engine_reserve.c %D%/engine_reserve.h %D%/service_thread.c %D%/service_thread.h %D%/glob.c %D%/glob.h %D%/slice.c %D%/slice.h \
 	%D%/word_wrap.c %D%/word_wrap.h %D%/thread.c %D%/thread.h %D%/thread_annotations.h
 libbase_a_SOURCES += %D%/cgroup.c %D%/cgroup.h %D%/crash_report.c %D%/crash_report.h \
 	%D%/diag_line.c %D%/diag_line.h %D%/ip_network.c %D%/ip_network.h %D%/process_arguments.c %D%/process_arguments.h

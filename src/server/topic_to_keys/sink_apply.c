@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/diag.h"
+#include "cluster/bus/shards.h"
 #include "server/topic_to_keys/sink_private.h"
 
 enum {
@@ -221,18 +222,58 @@ struct applying *sink_apply(struct sinks *all, struct slice batch, void (*done)(
     return a;
 }
 
+/* Another node's batch on its way from the data thread, which must not parse and apply values. */
+struct received_batch {
+    struct mail mail;
+    struct sinks *all;
+    struct bus_request *request;
+    struct buf bytes;
+};
+
+static void apply_received(struct worker *w, struct mail *mail)
+{
+    struct received_batch *b = CONTAINER_OF(mail, struct received_batch, mail);
+    struct sinks *all = b->all;
+
+    (void)w;
+    if (!all->started || all->stopped || all->applying_bytes > APPLYING_MAX)
+        bus_reply(all->bus, b->request, ERR_BUSY, SLICE_NONE);
+    else
+        sink_apply(all, buf_slice(&b->bytes), NULL, NULL)->request = b->request;
+    __atomic_sub_fetch(&all->received_bytes, b->bytes.len, __ATOMIC_RELAXED);
+    buf_fini(&b->bytes);
+    mem_free(b);
+}
+
 static void on_request(void *arg, const struct bus_peer *from, struct bus_request *request,
                        struct slice payload)
 {
     struct sinks *all = arg;
+    struct received_batch *b;
 
     (void)from;
     if (request == NULL)
         return;
-    if (!all->started || all->stopped || all->applying_bytes > APPLYING_MAX)
+    if (all->refuses_batches || __atomic_load_n(&all->received_bytes, __ATOMIC_RELAXED) > APPLYING_MAX) {
         bus_reply(all->bus, request, ERR_BUSY, SLICE_NONE);
-    else
-        sink_apply(all, payload, NULL, NULL)->request = request;
+        return;
+    }
+    b = mem_alloc(sizeof(*b));
+    *b = (struct received_batch){.mail.deliver = apply_received, .all = all, .request = request};
+    buf_put_slice(&b->bytes, payload);
+    __atomic_add_fetch(&all->received_bytes, payload.len, __ATOMIC_RELAXED);
+    worker_post(all->worker, &b->mail);
+}
+
+static void refuse_batches(struct worker *w, void *all)
+{
+    (void)w;
+    ((struct sinks *)all)->refuses_batches = true;
+}
+
+void sink_apply_stop_listening(struct sinks *all)
+{
+    worker_run(bus_shard_worker(all->bus, 0), refuse_batches, all);
 }
 
 void sink_apply_listen(struct sinks *all)

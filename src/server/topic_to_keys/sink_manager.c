@@ -274,9 +274,7 @@ struct sinks *sinks_new(struct server *s)
 
     all->server = s;
     all->bus = s->bus;
-    /* In a cluster, use the data worker, which receives other nodes' batches. */
-    all->worker = s->bus != NULL ? workers_extra(s->workers, 1)
-                                 : workers_get(s->workers, workers_client_count(s->workers) - 1);
+    all->worker = workers_get(s->workers, workers_client_count(s->workers) - 1);
     list_init(&all->list);
     list_init(&all->waiting);
     list_init(&all->applying);
@@ -313,8 +311,11 @@ static void stop(struct worker *w, void *arg)
 
 void sinks_stop(struct sinks *all)
 {
-    if (all != NULL && all->started)
-        worker_run(all->worker, stop, all);
+    if (all == NULL)
+        return;
+    if (all->bus != NULL)
+        sink_apply_stop_listening(all);
+    worker_run(all->worker, stop, all);
 }
 
 void sinks_free(struct sinks *all)

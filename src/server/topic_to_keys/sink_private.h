@@ -25,12 +25,14 @@ struct sinks {
     struct worker *worker;
     struct io_timer timer;
     bool started, stopped;
-    uint64_t view_index; /* the view that `list` reflects */
-    struct list list;    /* struct sink, by topic id */
-    struct list waiting; /* readers that wait for a window slot */
-    unsigned windows;    /* in memory */
+    bool refuses_batches; /* of other nodes; belongs to the first data thread */
+    uint64_t view_index;  /* the view that `list` reflects */
+    struct list list;     /* struct sink, by topic id */
+    struct list waiting;  /* readers that wait for a window slot */
+    unsigned windows;     /* in memory */
     struct list applying;
     size_t applying_bytes;
+    size_t received_bytes;         /* atomic: of batches that the data thread has posted */
     uint32_t sweep_at, sweep_left; /* partitions to clear of deleted topics' state */
     struct sink_metrics metrics;
 };
@@ -162,6 +164,8 @@ struct applying *sink_apply(struct sinks *all, struct slice share, void (*done)(
                             void *arg);
 void sink_apply_cancel(struct applying *a);
 void sink_apply_listen(struct sinks *all);
+/* On the main thread. Afterwards no further batch is posted to the worker. */
+void sink_apply_stop_listening(struct sinks *all);
 void sink_apply_stop(struct sinks *all);
 
 /* ---- sink_reader.c ---- */
