@@ -798,6 +798,10 @@ static void forget(struct log_store *s, struct log *l)
     if (l->number != 0)
         ledger_put_delete(&s->pending, l);
     mutex_unlock(&s->mutex);
+    mutex_lock(log_stripe(l));
+    for (uint32_t i = 0; i < l->seg_count; i++)
+        body_holds_trim(l, seg_at(l, i), INT64_MAX, INT64_MAX);
+    mutex_unlock(log_stripe(l));
     log_table_remove(s, l);
 }
 
