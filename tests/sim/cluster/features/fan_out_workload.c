@@ -23,7 +23,7 @@ void fan_out_setup(struct workload *w)
     w->body_bytes = BODY_BYTES;
     for (unsigned i = 0; i < CONSUMED; i++) {
         consumers[i].items = (struct items){.name = names[i], .level = w->items.level};
-        subscribe(names[i], w->items.level, i == 0 ? "x-max-priority=3" : "");
+        subscribe(names[i], w->items.level, i == 0 && w->items.level != ACK_SYNCED ? "x-max-priority=3" : "");
     }
     queue_create("fan-dead", w->items.level, "");
     SETUP(exchange_create("fan-dlx", "fanout", "", "fan-dead"));
@@ -45,7 +45,6 @@ bool fan_out_step(struct workload *w)
         if (n > BACKLOG * i)
             (void)queue_acknowledge_one(&consumers[i], names[i]);
     }
-    world_sleep_ms(50); /* limits the data that a run writes */
     return outcome == DONE;
 }
 
