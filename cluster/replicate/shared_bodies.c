@@ -149,13 +149,25 @@ static void read_done(struct bg_job *job)
     __atomic_sub_fetch(&r->jobs, 1, __ATOMIC_ACQ_REL);
 }
 
+static void note_read(struct repl_shard *r, uint32_t node, const struct body_read *read)
+{
+    const struct log_key key = {.partition = read->partition, .kind = LOG_QUEUE, .id = read->queue_id};
+    struct rpart *part = rpart_find(r, read->partition);
+    struct rlog *l = part == NULL ? NULL : rlog_find(r, &key);
+
+    if (l == NULL)
+        return;
+    session_progress(l, node, (uint64_t)read->pos + read->len);
+    if (seed_is(part, node)) /* the log's next batches wait for the throttle */
+        seed_pay(r, read->len);
+}
+
 void bodies_handle_read(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload)
 {
     struct repl_shard *r = requests_shard(arg);
     struct served_read read = {
         .job = {.run = run_read, .done = read_done, .reply_to = r->w}, .shard = r, .request = req};
     int err = r->stopping ? ERR_AGAIN : body_read_decode(payload, &read.range);
-    struct rpart *part;
 
     if (req == NULL)
         return;
@@ -165,9 +177,7 @@ void bodies_handle_read(void *arg, const struct bus_peer *from, struct bus_reque
         bus_reply(r->o.bus, req, err != 0 ? err : ERR_NO_BODY, SLICE_NONE);
         return;
     }
-    part = rpart_find(r, read.range.partition);
-    if (part != NULL && seed_is(part, from->node_id)) /* the log's next batches wait for the throttle */
-        seed_pay(r, read.range.len);
+    note_read(r, from->node_id, &read.range);
     __atomic_add_fetch(&r->jobs, 1, __ATOMIC_ACQ_REL);
     bg_submit(r->o.workers, BG_TRANSFER,
               &((struct served_read *)memcpy(mem_alloc(sizeof(read)), &read, sizeof(read)))->job);

@@ -14,7 +14,6 @@ enum {
     RUNNING_MAX = 64, /* per source, like the next */
     RUNNING_BYTES_MAX = 4 * BODY_CHUNK_BYTES,
     DEFER_MS = 1,
-    REQUEST_SIZE = 12 + BODY_REF_SIZE,
 };
 
 /* An unresponsive node must not delay the transfers from others. */
@@ -53,6 +52,7 @@ int body_read_decode(struct slice request, struct body_read *ret)
     struct reader r = reader_of(request);
 
     ret->partition = reader_be32(&r);
+    ret->queue_id = reader_be64(&r);
     ret->ref = body_ref_decode(reader_slice(&r, BODY_REF_SIZE));
     ret->pos = reader_be32(&r);
     ret->len = reader_be32(&r);
@@ -125,14 +125,17 @@ static void request_chunk(struct transfer *t)
 {
     const struct body_fetcher_options *o = &t->fetcher->o;
     uint32_t len = chunk_size(t, t->writer.pos);
-    uint8_t request[REQUEST_SIZE];
+    uint8_t ref[BODY_REF_SIZE];
+    struct buf request = {0};
 
-    be32_put(request, t->source.partition);
-    (void)body_ref_encode(shared_body_ref(t->writer.body), request + 4);
-    be32_put(request + 4 + BODY_REF_SIZE, t->writer.pos);
-    be32_put(request + 8 + BODY_REF_SIZE, len);
+    buf_put_be32(&request, t->source.partition);
+    buf_put_be64(&request, t->source.queue_id);
+    buf_put_slice(&request, body_ref_encode(shared_body_ref(t->writer.body), ref));
+    buf_put_be32(&request, t->writer.pos);
+    buf_put_be32(&request, len);
     t->call = (struct bus_call){.worker = o->worker, .done = on_chunk};
-    o->call(o->arg, &t->source, slice_of(request, sizeof(request)), len, &t->call);
+    o->call(o->arg, &t->source, buf_slice(&request), len, &t->call);
+    buf_fini(&request);
 }
 
 /* Begins the next step, and never ends the transfer. */

@@ -1,7 +1,7 @@
 /* Fetches shared bodies (log/shared_body.h) from the node that sent references to them. A node fetches a body
  * once, however many queues, partitions and threads wait for it.
  *
- *   BODY_READ   be32 partition | reference | be32 position | be32 length      The response is that range
+ *   BODY_READ   be32 partition | be64 queue | reference | be32 position | be32 length      The response is that range
  *
  * A fetcher and its waits belong to one worker. Files are written on background threads. */
 #ifndef GM_CLUSTER_RPC_BODY_FETCH_H
@@ -22,6 +22,7 @@ struct body_source {
 
 struct body_read {
     uint32_t partition;
+    uint64_t queue_id; /* as in body_source; 0: none */
     struct body_ref ref;
     uint32_t pos, len;
 };
