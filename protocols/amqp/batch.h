@@ -193,6 +193,8 @@ static inline bool amqp_batch_cannot_wait(const struct amqp_session *s)
 int amqp_offload_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g);
 /* False: it is under way. Else its publishes are marked as done, or, when it could do nothing, left as they were. */
 bool amqp_offload_end(struct amqp_batch *b);
+/* Waits for the partition's lock, but not for a handover. `upkeep`: as partition_enter_upkeep. */
+int amqp_enter_in_background(struct partition *p, bool upkeep, struct partition_guard *g);
 
 /* Shared bodies (shared_bodies.c). */
 /* Whether copies for all targets take so much memory that they must be made a few at a time. */

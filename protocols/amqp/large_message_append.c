@@ -73,16 +73,22 @@ static void publish_all(struct amqp_offload *a, const struct partition_guard *g)
     }
 }
 
+int amqp_enter_in_background(struct partition *p, bool upkeep, struct partition_guard *g)
+{
+    for (;; thread_sleep_us(RETRY_US)) {
+        int err = upkeep ? partition_enter_upkeep(p, NULL, g) : partition_enter(p, PARTITION_NO_KEYS, NULL, g);
+
+        if (err != ERR_BUSY || partition_role(p) == PARTITION_PARKED)
+            return err;
+    }
+}
+
 static void run(struct bg_job *job)
 {
     struct amqp_offload *a = CONTAINER_OF(job, struct amqp_offload, job);
     struct partition_guard g;
-    int err;
+    int err = amqp_enter_in_background(a->partition, false, &g);
 
-    /* Never wait for a handover here: completing it needs these threads. */
-    while ((err = partition_enter(a->partition, PARTITION_NO_KEYS, NULL, &g)) == ERR_BUSY &&
-           partition_role(a->partition) != PARTITION_PARKED)
-        thread_sleep_us(RETRY_US);
     a->nothing_done = err != 0;
     if (err != 0)
         return;

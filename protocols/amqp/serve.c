@@ -9,6 +9,7 @@
  *
  * DELIVER is answered when the client's connection has taken it, and few of them are under way at once: that is the credit. Requests for a partition somebody else holds wait in order with the partition's park, those for a queue that is being opened with one of
  * that queue. */
+#include "metrics/metrics.h"
 #include "protocols/amqp/served.h"
 
 #include "base/diag.h"
@@ -35,11 +36,15 @@ struct ask {
     int64_t commit_end; /* > 0: the answer waits for it, in q's log */
     struct log_commit *commit;
     struct body_set bodies; /* that a publish refers to */
+    struct buf *answer;     /* borrowed */
+    struct waiting *waiting; /* owned: the answer, if it waits for a commit */
+    int64_t now_ms;
+    bool in_background;
 };
 
 /* ---- entering ------------------------------------------------------------------------------------------ */
 
-static int run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, uint64_t node_epoch, enum bus_type type, struct slice payload);
+static void run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, uint64_t node_epoch, enum bus_type type, struct slice payload);
 
 void serve_run_job(struct amqp_serve *v, const struct job *j)
 {
@@ -68,7 +73,7 @@ static void retry(struct worker *w, struct partition_park *park)
 
 static int say(struct ask *a, enum forward_status status)
 {
-    buf_put_u8(&a->v->answer, (uint8_t)status);
+    buf_put_u8(a->answer, (uint8_t)status);
     return 0;
 }
 
@@ -78,7 +83,7 @@ static int refuse(struct ask *a, int err)
         return say(a, FORWARD_NO_QUEUE);
     if (err == ERR_LOCKED)
         return say(a, FORWARD_LOCKED);
-    forward_put_refused(&a->v->answer, err);
+    forward_put_refused(a->answer, err);
     return 0;
 }
 
@@ -174,9 +179,9 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
         /* All behind a refused one are refused, so none is refused for its size before one that might fit. */
         qm.may_overshoot = refused_count == 0 && i + 1 < n && m.body.len > shortest;
         if (refused_count != 0 && queue_refuses_into_letters(a->q))
-            (void)queue_publish(a->q, &qm, worker_wall_ms(a->v->worker), NULL); /* it is as full as before */
+            (void)queue_publish(a->q, &qm, a->now_ms, NULL); /* it is as full as before */
         /* What is taken are the first ones, so that the log tells a later leader which these were. */
-        if (refused_count != 0 || queue_publish(a->q, &qm, worker_wall_ms(a->v->worker), NULL) != 0) {
+        if (refused_count != 0 || queue_publish(a->q, &qm, a->now_ms, NULL) != 0) {
             buf_put_uvarint(&refused, i);
             refused_count++;
         }
@@ -188,8 +193,8 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
         return refuse(a, err);
     }
     say(a, FORWARD_OK);
-    buf_put_uvarint(&a->v->answer, refused_count);
-    buf_put_slice(&a->v->answer, buf_slice(&refused));
+    buf_put_uvarint(a->answer, refused_count);
+    buf_put_slice(a->answer, buf_slice(&refused));
     buf_fini(&refused);
     return 0;
 }
@@ -222,9 +227,9 @@ static void answer_repeat(struct ask *a, int64_t producer, int32_t number, uint6
     else if (taken >= 0 && (uint64_t)taken < n)
         first = 0; /* some were refused, although the queue's current overflow setting refuses none */
     say(a, FORWARD_OK);
-    buf_put_uvarint(&a->v->answer, n - MIN_OF(first, n));
+    buf_put_uvarint(a->answer, n - MIN_OF(first, n));
     for (uint64_t i = first; i < n; i++)
-        buf_put_uvarint(&a->v->answer, i);
+        buf_put_uvarint(a->answer, i);
 }
 
 static int on_publish(struct ask *a)
@@ -269,7 +274,7 @@ static int on_publish(struct ask *a)
         break;
     case ERR_OUT_OF_ORDER:
         say(a, FORWARD_EXPECTED);
-        buf_put_be32(&a->v->answer, (uint32_t)expected);
+        buf_put_be32(a->answer, (uint32_t)expected);
         return 0;
     case ERR_FENCED:
         return say(a, FORWARD_FENCED);
@@ -278,7 +283,7 @@ static int on_publish(struct ask *a)
     }
     /* A late answer slows the other node's publishers. */
     if ((a->head.flags & FORWARD_COMMIT) != 0 ||
-        (replication_window_add(&a->v->replication, a->v->worker, queue_log(a->q), bytes) && partition_quorum_ok(a->g.p)))
+        ((a->in_background || replication_window_add(&a->v->replication, a->v->worker, queue_log(a->q), bytes)) && partition_quorum_ok(a->g.p)))
         wait_for_commit(a);
     return err;
 }
@@ -377,7 +382,7 @@ static int on_attach(struct ask *a)
         c = served_new(a, id);
     if (c->opened != queue_opened(a->q)) { /* the queue was lost and found again: what it held is ready */
         if (c->attached)
-            served_detach(c, worker_wall_ms(a->v->worker));
+            served_detach(c, a->now_ms);
         holding_clear(&c->holding);
         c->opened = queue_opened(a->q);
     }
@@ -386,10 +391,10 @@ static int on_attach(struct ask *a)
     c->qc.prefetch = prefetch;
     c->qc.priority = priority;
     if (c->attached && (a->head.flags & FORWARD_HOLD) != 0)
-        served_detach(c, worker_wall_ms(a->v->worker));
+        served_detach(c, a->now_ms);
     if (!c->attached && (a->head.flags & FORWARD_HOLD) == 0) {
         c->qc.cancelled = c->qc.lost = false;
-        err = queue_consumer_add(a->q, &c->qc, worker_wall_ms(a->v->worker));
+        err = queue_consumer_add(a->q, &c->qc, a->now_ms);
         if (err != 0) {
             if (fresh)
                 served_forget(c);
@@ -408,8 +413,8 @@ static int on_attach(struct ask *a)
     }
     err = say(a, FORWARD_OK);
     if (queue_began_at(a->q) != 0) {
-        buf_put_be64(&a->v->answer, (uint64_t)queue_began_at(a->q));
-        buf_put_u8(&a->v->answer, queue_was_handed_over(a->q));
+        buf_put_be64(a->answer, (uint64_t)queue_began_at(a->q));
+        buf_put_u8(a->answer, queue_was_handed_over(a->q));
     }
     return err;
 }
@@ -442,7 +447,7 @@ static int on_detach(struct ask *a)
         else if ((a->head.flags & FORWARD_REQUEUE) != 0)
             served_requeue_all(a->q, c);
         if (c->attached)
-            served_detach(c, worker_wall_ms(a->v->worker));
+            served_detach(c, a->now_ms);
         if (a->q != NULL && is_owed(c))
             return ERR_AGAIN; /* asked again until its client has all */
         if (a->q == NULL || c->holding.count == 0)
@@ -453,7 +458,7 @@ static int on_detach(struct ask *a)
     if (queue_has_ended(a->q))
         return ERR_AGAIN; /* asked again until it is gone */
     say(a, FORWARD_OK);
-    buf_put_be32(&a->v->answer, queue_consumers(a->q));
+    buf_put_be32(a->answer, queue_consumers(a->q));
     return 0;
 }
 
@@ -585,7 +590,7 @@ static int on_get(struct ask *a)
     arg = (struct got_arg){out, c, (a->head.flags & FORWARD_NO_ACK) != 0};
     /* A cold message is read here: gets are rare, and this worker serves nobody who cannot wait a moment. */
     take = (struct queue_take){.max = 1, .deliver = keep_got, .arg = &arg, .commit = commit, .read_cold = true};
-    err = queue_get(a->q, arg.no_ack, &take, worker_wall_ms(a->v->worker));
+    err = queue_get(a->q, arg.no_ack, &take, a->now_ms);
     if (take.commit_added && take.stalled)
         a->commit = commit; /* arm it, and try again when it is done */
     else {
@@ -598,10 +603,10 @@ static int on_get(struct ask *a)
     if (take.stalled)
         return take.commit_added ? ERR_AGAIN : refuse(a, ERR_NOSPACE);
     say(a, FORWARD_OK);
-    buf_put_u8(&a->v->answer, take.count != 0);
+    buf_put_u8(a->answer, take.count != 0);
     if (take.count != 0) {
-        buf_put_be32(&a->v->answer, (uint32_t)MIN_OF(take.ready, UINT32_MAX));
-        buf_put_slice(&a->v->answer, buf_slice(out));
+        buf_put_be32(a->answer, (uint32_t)MIN_OF(take.ready, UINT32_MAX));
+        buf_put_slice(a->answer, buf_slice(out));
     }
     return 0;
 }
@@ -613,10 +618,10 @@ static int answer_peek(struct ask *a)
     int err;
 
     say(a, FORWARD_OK);
-    err = amqp_history_read(a->q, true, &cold, &a->v->answer);
+    err = amqp_history_read(a->q, true, &cold, a->answer);
     if (err == 0)
         return 0;
-    buf_clear(&a->v->answer);
+    buf_clear(a->answer);
     return refuse(a, err);
 }
 
@@ -625,12 +630,12 @@ static int answer_close(struct ask *a, unsigned conditions, uint32_t hold_epoch)
 {
     struct queue_usage usage;
 
-    if (queue_close_if(a->q, conditions, hold_epoch, worker_wall_ms(a->v->worker), &usage) == ERR_AGAIN)
+    if (queue_close_if(a->q, conditions, hold_epoch, a->now_ms, &usage) == ERR_AGAIN)
         return ERR_AGAIN;
     say(a, FORWARD_OK);
-    buf_put_be64(&a->v->answer, usage.messages);
-    buf_put_be32(&a->v->answer, usage.consumers);
-    buf_put_be32(&a->v->answer, (uint32_t)partition_epoch(a->g.p));
+    buf_put_be64(a->answer, usage.messages);
+    buf_put_be32(a->answer, usage.consumers);
+    buf_put_be32(a->answer, (uint32_t)partition_epoch(a->g.p));
     return 0;
 }
 
@@ -658,15 +663,15 @@ static int on_control(struct ask *a)
         return answer_peek(a);
     n = queue_ready(a->q) + (what == FORWARD_CONTENT ? queue_waiting_count(a->q) : 0);
     if (what == FORWARD_TOUCH)
-        queue_touch(a->q, worker_wall_ms(a->v->worker));
+        queue_touch(a->q, a->now_ms);
     if (what == FORWARD_PURGE) {
         n = queue_purge(a->q);
         (void)queue_table_flush(partition_queues(a->g.p), NULL);
         wait_for_commit(a);
     }
     say(a, FORWARD_OK);
-    buf_put_be64(&a->v->answer, n);
-    buf_put_be32(&a->v->answer, queue_consumers(a->q));
+    buf_put_be64(a->answer, n);
+    buf_put_be32(a->answer, queue_consumers(a->q));
     return 0;
 }
 
@@ -719,7 +724,7 @@ static void get_again(struct log_commit *commit, int err)
 
 static struct waiting *waiting_new(struct ask *a, void (*done)(struct log_commit *, int))
 {
-    struct slice answer = buf_slice(&a->v->answer);
+    struct slice answer = buf_slice(a->answer);
     struct waiting *w = mem_alloc(sizeof(*w) + answer.len);
 
     memset(w, 0, sizeof(*w));
@@ -754,84 +759,154 @@ static bool waits_for_opening(struct ask *a, struct amqp_parked **ret)
     return true;
 }
 
-/* Without a partition nothing can be done; with a stale or early idea of who leads, the gateway looks again. */
-static int run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, uint64_t node_epoch, enum bus_type type, struct slice payload)
+/* Handles the request and leaves the partition. Without a lease the result is not reported: the gateway asks
+ * again, and what was done counts once. */
+static int execute(struct ask *a)
 {
-    struct ask a = {.v = v, .request = r, .node_id = node_id, .node_epoch = node_epoch, .type = type, .r = reader_of(payload)};
-    struct waiting *w = NULL;
-    struct amqp_parked *parked;
-    bool home;
     int err, left;
 
+    a->mark = log_commit_mark();
+    err = handle(a);
+    if (a->commit != NULL) {
+        a->waiting = waiting_new(a, get_again);
+        log_commit_cancel(a->commit);
+        mem_free(a->commit);
+        log_commit_add(&a->waiting->commit, queue_log(a->q), log_end(queue_log(a->q)));
+        err = 0;
+    } else if (err == 0 && a->commit_end > 0) {
+        a->waiting = waiting_new(a, committed);
+        if (a->type == BUS_QUEUE_SETTLE && (a->head.flags & FORWARD_NO_FSYNC) != 0)
+            log_commit_add_quorum(&a->waiting->commit, queue_log(a->q), a->commit_end);
+        else
+            log_commit_add(&a->waiting->commit, queue_log(a->q), a->commit_end);
+    }
+    left = partition_leave(&a->g);
+    return left < 0 ? left : err;
+}
+
+static void respond(struct ask *a, int err, struct slice payload)
+{
+    struct amqp_serve *v = a->v;
+    struct waiting *w = a->waiting;
+
+    if (w != NULL && err == 0 && !v->stopped) {
+        list_push_back(&v->waits, &w->node);
+        if (log_commit_arm(&w->commit))
+            w->commit.done(&w->commit, 0);
+    } else if (err == ERR_NO_BODY && !v->stopped) {
+        serve_bodies_await(v, job_new(a, payload), &a->head, &a->bodies);
+    } else {
+        if (w != NULL)
+            log_commit_cancel(&w->commit);
+        mem_free(w);
+        if (!v->stopped)
+            bus_reply(v->bus, a->request, err, err == 0 ? buf_slice(a->answer) : SLICE_NONE);
+    }
+    body_set_fini(&a->bodies);
+}
+
+static bool is_home(const struct ask *a)
+{
+    return (a->head.flags & FORWARD_HOME) != 0;
+}
+
+static bool has_other_epoch(const struct ask *a)
+{
+    return !is_home(a) && partition_epoch(a->g.p) != a->head.epoch;
+}
+
+/* ---- large publishes, which a background thread appends so that replication continues ---- */
+
+struct large_publish {
+    struct bg_job job;
+    struct ask ask;
+    struct buf payload, answer;
+    int err;
+};
+
+static void append_large(struct bg_job *job)
+{
+    struct large_publish *p = CONTAINER_OF(job, struct large_publish, job);
+    struct ask *a = &p->ask;
+    const struct amqp_front_options *o = &a->v->front->o;
+
+    p->err = amqp_enter_in_background(partitions_get(o->partitions, a->head.partition), is_home(a), &a->g);
+    if (p->err != 0)
+        return;
+    if (has_other_epoch(a) || queue_find(partition_queues(a->g.p), a->head.queue_id) == NULL) {
+        (void)partition_leave(&a->g);
+        p->err = ERR_AGAIN;
+        return;
+    }
+    (void)topology_pin(o->topology);
+    p->err = execute(a);
+    topology_unpin(o->topology);
+}
+
+static void large_appended(struct bg_job *job)
+{
+    struct large_publish *p = CONTAINER_OF(job, struct large_publish, job);
+
+    respond(&p->ask, p->err, buf_slice(&p->payload));
+    buf_fini(&p->payload);
+    buf_fini(&p->answer);
+    mem_free(p);
+}
+
+static void submit_large(const struct ask *a, struct slice payload)
+{
+    struct large_publish *p = mem_alloc(sizeof(*p));
+
+    *p = (struct large_publish){.job = {.run = append_large, .done = large_appended, .reply_to = a->v->worker}, .ask = *a};
+    buf_put_slice(&p->payload, payload);
+    p->ask.r = reader_of(slice_of(p->payload.data + (a->r.p - payload.data), reader_left(&a->r)));
+    p->ask.answer = &p->answer;
+    p->ask.in_background = true;
+    metrics_add(METRIC_LARGE_FORWARDS, 1);
+    bg_submit(a->v->front->o.workers, BG_MESSAGE, &p->job);
+}
+
+/* ---- dispatching ---- */
+
+/* A gateway with an outdated or early view of the leader gets an error, and looks again. */
+static void run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, uint64_t node_epoch, enum bus_type type, struct slice payload)
+{
+    struct ask a = {.v = v, .request = r, .node_id = node_id, .node_epoch = node_epoch, .type = type, .r = reader_of(payload),
+                    .answer = &v->answer, .now_ms = worker_wall_ms(v->worker)};
+    struct amqp_parked *parked;
+    int err;
+
     if (v->stopped)
-        return 0;
+        return;
     forward_get_head(&a.r, &a.head);
     if (a.r.bad || a.head.partition >= partitions_count(v->front->o.partitions) || node_id == 0) {
         bus_reply(v->bus, r, ERR_MALFORMED, SLICE_LIT("a malformed request"));
-        return 0;
+        return;
     }
     /* It would be settled, and its answer might be refused. */
     if (type == BUS_QUEUE_GET && (a.head.flags & FORWARD_NO_ACK) != 0 && bus_answers_are_crowded(v->bus, type)) {
         bus_reply(v->bus, r, ERR_AGAIN, SLICE_NONE);
-        return 0;
+        return;
     }
-    home = (a.head.flags & FORWARD_HOME) != 0;
     parked = amqp_parks_find(&v->parks, a.head.partition, a.head.queue_id);
-    err = parked != NULL ? ERR_PARKED : amqp_parks_enter(&v->parks, a.head.partition, home, &a.g, &parked);
+    err = parked != NULL ? ERR_PARKED : amqp_parks_enter(&v->parks, a.head.partition, is_home(&a), &a.g, &parked);
+    buf_clear(&v->answer);
     if (err == ERR_PARKED) {
         list_push_back(&parked->jobs, &job_new(&a, payload)->node);
-        return ERR_PARKED;
-    }
-    if (err < 0) {
+    } else if (err < 0) {
         bus_reply(v->bus, r, err, SLICE_NONE);
-        return 0;
-    }
-    buf_clear(&v->answer);
-    a.mark = log_commit_mark();
-    if (!home && partition_epoch(a.g.p) != a.head.epoch) {
-        err = ERR_NOT_LEADER;
-    } else if (!home && waits_for_opening(&a, &parked)) {
+    } else if (has_other_epoch(&a)) {
+        (void)partition_leave(&a.g);
+        bus_reply(v->bus, r, ERR_NOT_LEADER, SLICE_NONE);
+    } else if (!is_home(&a) && waits_for_opening(&a, &parked)) {
         list_push_back(&parked->jobs, &job_new(&a, payload)->node);
         (void)partition_leave(&a.g);
-        return ERR_PARKED;
+    } else if (type == BUS_QUEUE_PUBLISH && payload.len >= AMQP_LONG_BODY && queue_find(partition_queues(a.g.p), a.head.queue_id) != NULL) {
+        (void)partition_leave(&a.g);
+        submit_large(&a, payload);
     } else {
-        err = handle(&a);
+        respond(&a, execute(&a), payload);
     }
-    if (a.commit != NULL) {
-        w = waiting_new(&a, get_again);
-        log_commit_cancel(a.commit);
-        mem_free(a.commit);
-        log_commit_add(&w->commit, queue_log(a.q), log_end(queue_log(a.q)));
-        err = 0;
-    } else if (err == 0 && a.commit_end > 0) {
-        w = waiting_new(&a, committed);
-        if (type == BUS_QUEUE_SETTLE && (a.head.flags & FORWARD_NO_FSYNC) != 0)
-            log_commit_add_quorum(&w->commit, queue_log(a.q), a.commit_end);
-        else
-            log_commit_add(&w->commit, queue_log(a.q), a.commit_end);
-    }
-    left = partition_leave(&a.g);
-    if (err == ERR_NO_BODY) {
-        serve_bodies_await(v, job_new(&a, payload), &a.head, &a.bodies);
-        return ERR_PARKED;
-    }
-    body_set_fini(&a.bodies);
-    if (w != NULL) {
-        if (left < 0) {
-            log_commit_cancel(&w->commit);
-            mem_free(w);
-        } else {
-            list_push_back(&v->waits, &w->node);
-            if (log_commit_arm(&w->commit))
-                w->commit.done(&w->commit, 0);
-            return 0;
-        }
-    }
-    /* Without a lease the outcome is not told: the gateway asks again, and what was done counts once. */
-    if (left < 0)
-        err = left;
-    bus_reply(v->bus, r, err, err == 0 ? buf_slice(&v->answer) : SLICE_NONE);
-    return 0;
 }
 
 static unsigned route_by_partition(void *arg, struct slice payload)

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "metrics/metrics.h"
+#include "protocols/amqp/batch.h"
 #include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/exchanges/plugins.h"
 
@@ -37,7 +38,7 @@ static const struct queue_filter *filter_of(const void *view, uint64_t id, struc
     return amqp_filter_of(view, id, properties, space);
 }
 
-int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct slice request,
+int amqp_message_batch_take(const struct amqp_front *f, int64_t now_ms, struct slice request,
                             struct log_commit *commit, int64_t *ret_end)
 {
     const struct topology *v = topology_view(f->o.topology);
@@ -60,11 +61,12 @@ int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct
     err = amqp_letters_enter(f, target->partition, target->exclusive, &g);
     if (err != 0)
         return err;
-    q = amqp_queue_open(f, w, partition_queues(g.p), target->id, &err);
-    if (q != NULL && topo_queue_is_on_disk(target) && !partition_quorum_ok(g.p))
+    q = queue_find(partition_queues(g.p), target->id);
+    err = q != NULL ? 0 : amqp_queue_open_in(v, partition_queues(g.p), target->id, now_ms, &q);
+    if (err == 0 && topo_queue_is_on_disk(target) && !partition_quorum_ok(g.p))
         err = ERR_NO_REPLICAS;
     if (err == 0)
-        err = queue_message_batch_take(q, &receipt, worker_wall_ms(w));
+        err = queue_message_batch_take(q, &receipt, now_ms);
     if (err == 0)
         metrics_add(METRIC_LETTERS_DROPPED, receipt.dropped);
     if (err == 0 && topo_queue_is_on_disk(target)) /* also for a duplicate: the original may be uncommitted */
@@ -97,14 +99,56 @@ static void answer(struct log_commit *commit, int err)
     mem_free(a);
 }
 
+static void answer_when_committed(struct amqp_arrivals_shard *shard, struct answer *a, int err)
+{
+    list_push_back(&shard->waiting, &a->node);
+    if (err != 0 || log_commit_arm(&a->commit))
+        answer(&a->commit, err);
+}
+
+/* A background thread appends a large message, so that replication continues. */
+struct large_batch {
+    struct bg_job job;
+    const struct amqp_front *front;
+    struct amqp_arrivals_shard *shard;
+    struct answer *answer; /* owned */
+    struct buf request;
+    int64_t now_ms;
+    int err;
+};
+
+static void append_large(struct bg_job *job)
+{
+    struct large_batch *b = CONTAINER_OF(job, struct large_batch, job);
+
+    (void)topology_pin(b->front->o.topology);
+    b->err = amqp_message_batch_take(b->front, b->now_ms, buf_slice(&b->request), &b->answer->commit, &b->answer->end);
+    topology_unpin(b->front->o.topology);
+    buf_fini(&b->request);
+}
+
+static void large_appended(struct bg_job *job)
+{
+    struct large_batch *b = CONTAINER_OF(job, struct large_batch, job);
+
+    if (b->shard->stopped) {
+        log_commit_cancel(&b->answer->commit);
+        mem_free(b->answer);
+    } else {
+        answer_when_committed(b->shard, b->answer, b->err);
+    }
+    mem_free(b);
+}
+
 static void on_message_batch(void *arg, const struct bus_peer *from, struct bus_request *r,
                              struct slice payload)
 {
     struct amqp_arrivals *all = arg;
     const struct amqp_front *f = all->front;
     struct amqp_arrivals_shard *shard = &all->shards[bus_current_shard(f->o.bus)];
+    int64_t now_ms = worker_wall_ms(shard->worker);
+    struct large_batch *large;
     struct answer *a;
-    int err;
 
     (void)from;
     if (r == NULL || shard->stopped)
@@ -112,11 +156,17 @@ static void on_message_batch(void *arg, const struct bus_peer *from, struct bus_
     a = mem_zalloc(sizeof(*a));
     a->bus = f->o.bus;
     a->request = r;
-    list_push_back(&shard->waiting, &a->node);
     log_commit_init(&a->commit, shard->worker, answer);
-    err = amqp_message_batch_take(f, shard->worker, payload, &a->commit, &a->end);
-    if (err != 0 || log_commit_arm(&a->commit))
-        answer(&a->commit, err);
+    if (payload.len < AMQP_LONG_BODY) {
+        answer_when_committed(shard, a, amqp_message_batch_take(f, now_ms, payload, &a->commit, &a->end));
+        return;
+    }
+    large = mem_alloc(sizeof(*large));
+    *large = (struct large_batch){.job = {.run = append_large, .done = large_appended, .reply_to = shard->worker},
+                                  .front = f, .shard = shard, .answer = a, .now_ms = now_ms};
+    buf_put_slice(&large->request, payload);
+    metrics_add(METRIC_LARGE_FORWARDS, 1);
+    bg_submit(f->o.workers, BG_MESSAGE, &large->job);
 }
 
 void amqp_arrivals_init(struct amqp_arrivals *a, struct amqp_front *f)

@@ -32,7 +32,7 @@ int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool excl
                        struct partition_guard *g);
 /* Call on any worker of the target's node. On 0, the caller arms `commit`, and *ret_end is valid once it
  * completes. */
-int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct slice request,
+int amqp_message_batch_take(const struct amqp_front *f, int64_t now_ms, struct slice request,
                             struct log_commit *commit, int64_t *ret_end);
 
 /* Requests from other nodes. */

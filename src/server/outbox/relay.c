@@ -255,8 +255,8 @@ static void deliver_local(struct leader_call *call)
     int err;
 
     log_commit_init(&task->commit, call->worker, local_committed);
-    err = amqp_message_batch_take(task->relay->front, call->worker, buf_slice(&task->request), &task->commit,
-                                  &task->commit_end);
+    err = amqp_message_batch_take(task->relay->front, worker_wall_ms(call->worker), buf_slice(&task->request),
+                                  &task->commit, &task->commit_end);
     if (err != 0 || log_commit_arm(&task->commit))
         local_committed(&task->commit, err);
 }

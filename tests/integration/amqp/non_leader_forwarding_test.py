@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from amqp_cluster import amqp, confirmed_to, formed, move_leader, queue_led_by, roles
+from amqp_cluster import amqp, confirmed_to, formed, move_leader, publish_bytes, queue_led_by, roles
 from amqp_methods import count, into, publish, table
 from load_resp import slot_of
 from local_cluster import QUEUE_PARTITIONS, partition_of_queue
@@ -306,6 +306,29 @@ def counts_and_refusals_do_not_wait_for_missing_replicas():
         near.send(ack_bytes(near, tag) + near.publish_bytes(queue, b"m"))
         assert confirmed_to(near, 2) == [2]
         missing.resume()
+
+
+@test
+def large_publishes_and_dead_letters_are_appended_in_the_background_and_in_order():
+    def appended(node):
+        return node.metric("gomsg_queue_large_forwards_total")
+
+    gateway, leader, other = cluster.members
+    source, dead = queue_led_by(cluster, leader, "large"), queue_led_by(cluster, other, "large-dead")
+    c, before = amqp(gateway), (appended(leader), appended(other))
+    c.declare(dead)
+    c.declare(source, arguments=into(dead))
+    c.confirm_select()
+    bodies = [os.urandom(size) for size in (10, 2 << 20, 10, 1 << 20, 3 << 20, 10)]
+    c.send(b"".join(publish_bytes(source, body) for body in bodies))
+    assert not confirmed_to(c, len(bodies))
+    for body in bodies:
+        tag, *_, got = c.get(source)
+        assert got == body, len(got)
+        c.nack(tag, requeue=False)
+    eventually(lambda: count(c, dead) == len(bodies))
+    assert [c.get(dead, no_ack=True)[3] for _ in bodies] == bodies
+    assert appended(leader) > before[0] and appended(other) > before[1]
 
 
 @contextlib.contextmanager
