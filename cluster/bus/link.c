@@ -19,6 +19,7 @@
 #include "base/rand.h"
 #include "cluster/bus/private.h"
 #include "cluster/bus/tunnel_header.h"
+#include "io/loop_watch.h"
 #include "io/periodic.h"
 #include "io/resolver.h"
 
@@ -988,6 +989,7 @@ static bool take_message(struct link *l, const struct frame *f)
         return false;
     r = f->id != 0 ? new_request(l, f) : NULL;
     if (b->handlers[f->type].fn != NULL) {
+        LOOP_WATCH("bus message", bus_type_name(f->type));
         shards_dispatch(l, &b->handlers[f->type], r, f->payload);
     } else {
         DIAG_EVERY(DIAG_WARN, "no handler for a message from another node", "node=%u type=%s", l->who.node_id, bus_type_name(f->type));

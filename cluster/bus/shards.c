@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "cluster/bus/private.h"
+#include "io/loop_watch.h"
 
 struct passed_message {
     struct mail mail;
@@ -52,6 +53,7 @@ static void on_passed_message(struct worker *w, struct mail *mail)
     struct passed_message *m = CONTAINER_OF(mail, struct passed_message, mail);
 
     (void)w;
+    LOOP_WATCH("bus message", bus_type_name((enum bus_type)(m->handler - m->bus->handlers)));
     if (!m->bus->closing) /* bus_close frees unanswered requests */
         m->handler->fn(m->handler->arg, &m->from, m->request, slice_of(m->payload, m->len));
     mem_free(m);

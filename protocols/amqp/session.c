@@ -4,6 +4,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/topology/policy/parameter.h"
+#include "io/loop_watch.h"
 #include "io/protocol_mismatch.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/batch.h"
@@ -256,6 +257,13 @@ static int closing_frame(struct amqp_session *s, const struct amqp_frame *f)
     return 0;
 }
 
+static const char *method_name(const struct amqp_frame *f)
+{
+    const struct amqp_method_info *m = f->payload.len < 4 ? NULL : amqp_method_find(be32_get(f->payload.data));
+
+    return f->type != AMQP_FRAME_METHOD ? "basic.publish" : m != NULL ? m->name : "unknown";
+}
+
 static int handle_frame(struct amqp_session *s, const struct amqp_frame *f)
 {
     if (GM_UNLIKELY(s->state >= AMQP_CLOSING))
@@ -264,6 +272,7 @@ static int handle_frame(struct amqp_session *s, const struct amqp_frame *f)
     case AMQP_FRAME_METHOD:
     case AMQP_FRAME_CONTENT_HEADER:
     case AMQP_FRAME_BODY:
+        LOOP_WATCH("AMQP method", method_name(f));
         if (f->type == AMQP_FRAME_METHOD && f->payload.len < 4)
             return frame_error(s, f, "unknown_frame");
         if (f->channel != 0)

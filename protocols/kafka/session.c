@@ -1,5 +1,6 @@
 /* Sessions: bytes into requests, requests to handlers, and the three ways of answering (session.h). */
 #include "protocols/kafka/access.h"
+#include "io/loop_watch.h"
 #include "protocols/kafka/coordinator/internode_rpc_transport.h"
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/quotas.h"
@@ -403,6 +404,7 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
     if (kafka_needs_current_view(s, key))
         return ERR_CLOSED;
     budget_request_begin();
+    LOOP_WATCH("Kafka API", rq.api->name);
     outcome = rq.api->handle(s, &rq);
     budget_request_end();
     if (outcome == KAFKA_RETRY)

@@ -29,6 +29,7 @@
 #include "base/local_peer.h"
 #include "io/internal.h"
 #include "io/conn_relay.h"
+#include "io/loop_watch.h"
 #include "io/periodic.h"
 
 enum {
@@ -153,6 +154,7 @@ static size_t give_input(struct conn_impl *c, const uint8_t **data_io, size_t le
         return len;
     c->want = 0;
     c->in_input = true;
+    LOOP_WATCH("input", c->pub.ops->name);
     n = c->pub.ops->input(&c->pub, *data_io, len);
     c->in_input = false;
     if (GM_UNLIKELY(c->was_away)) {

@@ -12,3 +12,4 @@ libio_a_SOURCES += %D%/wire.c %D%/wire.h %D%/wire_connect.c %D%/wire_connect.h
 libio_a_SOURCES += %D%/periodic.c %D%/periodic.h
 libio_a_SOURCES += %D%/await_input.c %D%/await_input.h
 libio_a_SOURCES += %D%/write_progress.c %D%/write_progress.h
+libio_a_SOURCES += %D%/loop_watch.c %D%/loop_watch.h

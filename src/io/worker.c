@@ -27,6 +27,7 @@
 #include "io/blocking.h"
 #include "io/inline_mail.h"
 #include "io/internal.h"
+#include "io/loop_watch.h"
 #include "io/periodic.h"
 
 static __thread struct worker *current;
@@ -170,6 +171,7 @@ void worker_deliver_mail(struct worker *w, uintptr_t mailbox)
         in_order = m->next;
         m->next = NULL;
         m->under_way = NULL;
+        LOOP_WATCH_FUNCTION("mail", m->deliver);
         m->deliver(w, m);
         n++;
     }
@@ -202,6 +204,8 @@ static void run_hooks(struct worker *w, struct list *hooks)
     list_splice(&now, hooks);
     while ((n = list_pop_front(&now)) != NULL) {
         struct worker_hook *h = LIST_ENTRY(n, struct worker_hook, node);
+
+        LOOP_WATCH_FUNCTION("hook", h->run);
         h->run(w, h);
     }
 }
@@ -246,6 +250,7 @@ static void before_poll(struct worker *w)
     run_hooks(w, &w->once);
     if (w->inline_timing == INLINE_BEFORE_OUTPUT)
         inline_mail_deliver_or_wake(w);
+    LOOP_WATCH("event loop", "writing and closing connections");
     output_write_dirty(w);
     conn_finish_dead(w);
     nap_us = nap_plan(w);
@@ -280,10 +285,14 @@ static void turn(struct ev_loop *loop)
     struct worker *w = ev_userdata(loop);
 
     after_poll(w);
+    if (GM_UNLIKELY(loop_watch_bound_us != 0))
+        loop_watch_begin_iteration();
     if (w->now_us >= w->periodic.earliest_us)
         periodic_fire_due(w);
     ev_invoke_pending(loop);
     before_poll(w);
+    if (GM_UNLIKELY(loop_watch_bound_us != 0))
+        loop_watch_end_iteration();
 }
 
 static void end_wait(struct ev_loop *loop, ev_timer *watcher, int revents)
@@ -394,6 +403,7 @@ int workers_new(const struct workers_options *options, struct workers **ret)
     if (options->count < 1 || options->count > WORKERS_MAX || options->extra > WORKERS_EXTRA_MAX || options->coalesce_us > 100000 ||
         read_buf_size < 4096)
         return ERR_INVALID;
+    loop_watch_init();
     ws = mem_zalloc(sizeof(*ws));
     ws->client_count = options->count;
     ws->count = options->count + options->extra;
@@ -601,6 +611,7 @@ static void timer_fire(struct ev_loop *loop, ev_timer *watcher, int revents)
 
     (void)loop;
     (void)revents;
+    LOOP_WATCH_FUNCTION("timer", t->fire);
     t->fire(timer_impl(t)->worker, t);
 }
 
