@@ -6,12 +6,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/inline_mail.h"
+#include "kv/isolation.h"
 #include "kv/number.h"
 #include "partition/replica_reads.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/replication/propagate.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/swapdb.h"
@@ -761,7 +763,8 @@ void blocked_pop(struct exec *x, const struct command_keys *keys, struct blocked
             continue;
         if (type != pop->type)
             reply_err(&x->r, ERR_WRONG_TYPE);
-        else
+        else if (pop->count < SLOW_ELEMENTS_MIN ||
+                 !slow_command_defers_part(x, x->argv[i], MIN_OF(pop->count, kv_value_size(kv, x->argv[i]).elements)))
             CHECK(pop->take(pop, kv, x->argv[i], to, &x->r));
         return;
     }

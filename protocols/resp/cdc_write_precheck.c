@@ -2,6 +2,7 @@
 
 #include "base/memory_budget.h"
 #include "cluster/topology/cdc_config.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/command_memory.h"
 #include "protocols/resp/swapdb.h"
 
@@ -129,6 +130,7 @@ void cdc_dispatch(struct exec *x)
     if ((x->cmd->flags & CMD_WRITE) && !x->in_exec && !is_uncaptured(x) &&
         cdc_reject(x, x->cmd, x->argv, x->argc))
         return;
+    reservation_continue_unlocked(); /* the check may have read the outbox */
     kv_tap_command_begin();
     topic_key_dispatch(x);
     kv_tap_command_end();

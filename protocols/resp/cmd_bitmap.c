@@ -9,7 +9,7 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
-#include "protocols/resp/large_command_offload.h"
+#include "protocols/resp/slow_command.h"
 
 /* Gets the key's string, empty if missing. For another type, writes an error and returns false. */
 static bool string_of(struct exec *x, struct slice key, struct slice *ret)
@@ -72,7 +72,7 @@ void cmd_setbit(struct exec *x)
     }
     if (!string_of(x, x->argv[1], &s))
         return;
-    if (offload_if_shared(x, s.len) || !exec_claim_length(x, s.len, offset / 8 + 1))
+    if (slow_command_defers_edit(x, s.len, offset / 8 + 1) || !exec_claim_length(x, s.len, offset / 8 + 1))
         return;
     old = bit_at(s, offset);
     if (offset / 8 >= s.len || old != bit) {
@@ -519,7 +519,7 @@ static void bitfield(struct exec *x, bool may_write)
         reply_error(&x->r, "ERR BITFIELD_RO only supports the GET subcommand");
         return;
     }
-    if (!string_of(x, x->argv[1], &s) || (end != 0 && offload_if_shared(x, s.len)) ||
+    if (!string_of(x, x->argv[1], &s) || (end != 0 && slow_command_defers_edit(x, s.len, (end + 7) / 8)) ||
         !exec_claim_length(x, s.len, (end + 7) / 8))
         return;
     changed = (end + 7) / 8 > s.len;

@@ -55,7 +55,8 @@ static bool parse_database(struct exec *x, uint32_t i, uint32_t *ret)
         return false;
     }
     *ret = database_of(x->w->front, (uint32_t)db);
-    hold_include_all_databases(x->w);
+    if (!exec_is_offloaded(x))
+        hold_include_all_databases(x->w);
     return true;
 }
 

@@ -11,6 +11,7 @@
 #include "kv/number.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/slow_command.h"
 
 /* ---- arguments; those that return false have written an error ---- */
 
@@ -326,21 +327,28 @@ static int by_key(const void *a, const void *b)
     return comes_first(a, b) ? -1 : 1;
 }
 
-/* Fills s->found; false: an error was written. */
+/* Fills s->found; false: an error was written, or the command is deferred. */
 static bool find(struct search *s, struct slice key)
 {
     struct kv_ctx *kv = exec_kv(s->x, key);
     struct geo_range ranges[9];
     unsigned n =
         s->polygon.count != 0 ? geo_polygon_ranges(&s->polygon, ranges) : geo_ranges(&s->area, ranges);
+    uint64_t firsts[9], counts[9], candidates = 0;
 
     for (unsigned i = 0; i < n; i++) {
         struct kv_zrange range = {.by = KV_BY_SCORE,
                                   .min = {.score = ranges[i].from},
                                   .max = {.score = ranges[i].to, .open = true}};
-        uint64_t first, count, some;
 
-        kv_zset_places(kv, key, &range, &first, &count);
+        kv_zset_places(kv, key, &range, &firsts[i], &counts[i]);
+        candidates += counts[i];
+    }
+    if (slow_command_defers(s->x, candidates * (WORK_PER_LOOKUP + (uint64_t)s->polygon.count * 16)))
+        return false;
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t first = firsts[i], count = counts[i], some;
+
         for (; count > 0 && !has_enough(s); first += some, count -= some) {
             some = MIN_OF(count, 1024ull);
             kv_zset_walk(kv, key, first, some, false, check_member, s);

@@ -28,10 +28,12 @@
 #include "protocols/resp/scan_tracker.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/replica_address.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/swapdb.h"
 
 enum { SLICE_US = 200, SLICE_KEYS = 2048, STEP_KEYS = 64, COPY_MAX = 16384, PIECE_BYTES = 256 << 10 };
+enum { SCAN_COUNT_MAX = 100000 }; /* COUNT is a hint, and a call runs on the worker */
 
 struct keys_walk {
     const struct session *s; /* borrowed */
@@ -387,8 +389,14 @@ static bool keys_of_partition(struct exec *x, struct kv_ctx *kv, uint32_t index,
 static void keys_in_exec(struct exec *x)
 {
     struct keys_walk walk = {.s = x->s, .r = &x->r, .pattern = pattern_of(x->argv[1])};
-    size_t at = reply_deferred_begin(&x->r);
+    uint64_t keys = 0;
+    size_t at;
 
+    for (uint32_t i = 0; i < x->guards_count; i++)
+        keys += kv_db_size(x->guards[i].kv.kv, x->s->db);
+    if (x->s->acl == NULL && slow_command_defers(x, keys * 2 * WORK_PER_VISIT)) /* the rules belong to the worker */
+        return;
+    at = reply_deferred_begin(&x->r);
     if (exec_each_partition(x, 0, keys_of_partition, &walk))
         reply_deferred_array(&x->r, at, walk.replied);
 }
@@ -636,7 +644,7 @@ void cmd_scan(struct exec *x)
     }
     if (cluster_on(x->w->front) && !check_cursor_tag(x, &cursor))
         return;
-    walk.count = o.count;
+    walk.count = MIN_OF(o.count, (uint32_t)SCAN_COUNT_MAX);
     walk.keys.pattern = o.pattern;
     walk.keys.no_type = o.type.data != NULL;
     for (enum kv_type t = KV_STRING; walk.keys.no_type && t <= KV_BLOOM; t++) {

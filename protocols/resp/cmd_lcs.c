@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/slow_command.h"
 
 struct lcs {
     struct slice a, b;
@@ -115,6 +116,7 @@ void cmd_lcs(struct exec *x)
 {
     struct lcs l = {0};
     uint8_t digits[24];
+    uint64_t table_bytes;
 
     if (!string_of(x, 1, &l.a))
         return;
@@ -137,10 +139,11 @@ void cmd_lcs(struct exec *x)
             return;
         }
     }
+    table_bytes = (l.a.len + 1) * (l.b.len + 1) * sizeof(l.lengths[0]);
     if (l.ranges && l.len_only)
         reply_error(&x->r, "ERR If you want both the length and indexes, please just use IDX.");
     else if ((l.a.len + 1) * (l.b.len + 1) > exec_string_max(x) / sizeof(l.lengths[0]))
         reply_error(&x->r, "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
-    else if (exec_claim(x, (l.a.len + 1) * (l.b.len + 1) * sizeof(l.lengths[0])))
+    else if (!slow_command_defers(x, table_bytes) && exec_claim(x, table_bytes))
         reply_lcs(x, &l);
 }

@@ -1,9 +1,11 @@
 /* Lists: https://redis.io/commands/?group=list */
 #include "base/err.h"
+#include "kv/isolation.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
+#include "protocols/resp/slow_command.h"
 
 static const char *push_event(enum kv_end end)
 {
@@ -115,7 +117,8 @@ static void pop(struct exec *x, enum kv_end end)
         return;
     }
     count = (int64_t)MIN_OF((uint64_t)count, len);
-    if (!exec_may_take(&x->r, kv, x->argv[1], (uint64_t)count, len, COPIES_POPPED))
+    if (slow_command_defers_elements(x, x->argv[1], (uint64_t)count) ||
+        !exec_may_take(&x->r, kv, x->argv[1], (uint64_t)count, len, COPIES_POPPED))
         return;
     if (x->argc == 3)
         reply_array(&x->r, (size_t)count);
@@ -135,6 +138,18 @@ void cmd_rpop(struct exec *x)
     pop(x, KV_TAIL);
 }
 
+static bool defers_range(struct exec *x, struct kv_ctx *kv, int64_t first, int64_t last)
+{
+    uint64_t len;
+
+    if ((first < 0) == (last < 0) && last - first < SLOW_ELEMENTS_MIN)
+        return false;
+    len = kv_value_size(kv, x->argv[1]).elements;
+    first = first < 0 ? MAX_OF(first + (int64_t)len, (int64_t)0) : first;
+    last = last < 0 ? last + (int64_t)len : MIN_OF(last, (int64_t)len - 1);
+    return last > first && slow_command_defers_elements(x, x->argv[1], (uint64_t)(last - first));
+}
+
 void cmd_lrange(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
@@ -143,7 +158,7 @@ void cmd_lrange(struct exec *x)
     size_t at;
     int err;
 
-    if (!exec_arg_int(x, 2, &first) || !exec_arg_int(x, 3, &last))
+    if (!exec_arg_int(x, 2, &first) || !exec_arg_int(x, 3, &last) || defers_range(x, kv, first, last))
         return;
     at = reply_deferred_begin(&x->r);
     err = kv_list_range(kv, x->argv[1], first, last, reply_element, &x->r, &n);

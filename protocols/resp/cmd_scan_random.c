@@ -4,6 +4,7 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keys.h"
+#include "protocols/resp/slow_command.h"
 
 /* Filter and format for the elements of a reply. */
 struct emitter {
@@ -55,6 +56,8 @@ static void scan(struct exec *x, enum kv_type type)
     }
     if (len != 0 && !scan_options(x, 3, &o))
         return;
+    if (slow_command_defers_elements(x, x->argv[1], MIN_OF((uint64_t)o.count, len)))
+        return;
     t.pattern = o.pattern;
     t.values &= !o.names_only;
     cursor = kv_elements_scan(kv, x->argv[1], type, cursor, o.count, emit, &t);
@@ -82,7 +85,7 @@ void cmd_zscan(struct exec *x)
 static void random_several(struct exec *x, enum kv_type type, int64_t count, bool values)
 {
     enum { BATCH = 1024 };
-    struct kv_ctx *kv = exec_kv(x, x->argv[1]);
+    struct kv_ctx *kv = exec_kv_with_rand(x, x->argv[1]);
     const struct config *cfg = x->w->front->o.config;
     struct emitter t = {.r = &x->r, .type = type, .values = values, .pairs = true};
     uint64_t n, len, max = cfg != NULL ? (uint64_t)cfg->resp_output_max_bytes : KV_SIZE_MAX;
@@ -94,7 +97,8 @@ static void random_several(struct exec *x, enum kv_type type, int64_t count, boo
         return;
     }
     n = len == 0 ? 0 : count < 0 ? 0 - (uint64_t)count : MIN_OF((uint64_t)count, len);
-    kv->rand = &x->w->rand;
+    if (slow_command_defers_elements(x, x->argv[1], n))
+        return;
     reply_array(&x->r, values && x->r.proto == 2 ? 2 * n : n);
     for (uint64_t left = n; left > 0;) {
         uint64_t some = count < 0 ? MIN_OF(left, (uint64_t)BATCH) : left;
@@ -111,11 +115,10 @@ static void random_several(struct exec *x, enum kv_type type, int64_t count, boo
 
 static void random_one(struct exec *x, enum kv_type type)
 {
-    struct kv_ctx *kv = exec_kv(x, x->argv[1]);
+    struct kv_ctx *kv = exec_kv_with_rand(x, x->argv[1]);
     struct emitter t = {.r = &x->r, .type = type};
     int err;
 
-    kv->rand = &x->w->rand;
     err = kv_elements_sample(kv, x->argv[1], type, 1, true, emit, &t);
     if (err != 0)
         reply_err(&x->r, err);

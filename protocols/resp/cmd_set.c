@@ -5,6 +5,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
+#include "protocols/resp/slow_command.h"
 
 static void reply_count(struct exec *x, int err, uint64_t n)
 {
@@ -124,11 +125,10 @@ static void keep_member(struct slice member, struct slice none, void *arg)
 /* Removes up to `count` random members, which `members` gets; how many there were. */
 static uint64_t pop_members(struct exec *x, uint64_t count, struct buf *members)
 {
-    struct kv_ctx *kv = exec_kv(x, x->argv[1]);
+    struct kv_ctx *kv = exec_kv_with_rand(x, x->argv[1]);
     struct slice *list;
     uint64_t n, removed;
 
-    kv->rand = &x->w->rand;
     kv_elements_sample(kv, x->argv[1], KV_SET, count, false, keep_member, members);
     list = exec_gathered(members, &n);
     pop_record(&x->pop, kv, &(struct kv_pop){.key = x->argv[1], .type = KV_SET, .count = n, .members = buf_slice(members)});
@@ -170,6 +170,8 @@ void cmd_spop(struct exec *x)
         reply_err(&x->r, err);
         return;
     }
+    if (slow_command_defers_elements(x, x->argv[1], MIN_OF((uint64_t)count, len)))
+        return;
     /* The members, which move while they grow, and their way into the log or the reply. */
     if (!exec_may_take(&x->r, exec_kv(x, x->argv[1]), x->argv[1], MIN_OF((uint64_t)count, len), len, 3))
         return;

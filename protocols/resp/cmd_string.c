@@ -7,11 +7,11 @@
 #include "base/mem.h"
 #include "kv/number.h"
 #include "kv/shared_string.h"
-#include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/cmd_compare_and_set.h"
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/slow_command.h"
 
 /* Answers a string key: bulk, null, or WRONGTYPE (false). Who changes the key does it afterwards, and not at all when there is no
  * memory for the reply (false, too). */
@@ -21,11 +21,9 @@ static bool reply_string(struct exec *x, struct kv_ctx *kv, struct slice key)
     int err = kv_string_get(kv, key, &value);
 
     if (GM_LIKELY(err == 0)) {
-        if (GM_UNLIKELY(value.len >= OFFLOAD_BYTES) && x->cmd->id == COMMAND_GET && !exec_may_share_reply(x) &&
-            offload_accepts(x)) {
-            offload_start(x);
+        if (GM_UNLIKELY(value.len >= SLOW_WORK) && x->cmd->id == COMMAND_GET && !x->in_exec && !x->in_script &&
+            !exec_may_share_reply(x) && x->s->track == NULL && slow_command_defers(x, value.len))
             return true;
-        }
         notify_read(x->w->front, kv, key, true);
         x->r.refusable = true;
         if (GM_UNLIKELY(value.len >= KV_SHARED_STRING_MIN) && (x->cmd->id == COMMAND_GET || x->cmd->id == COMMAND_GETEX))
@@ -114,7 +112,7 @@ void cmd_getrange(struct exec *x)
         end = len - 1;
     if (start > end || len == 0)
         reply_bulk(&x->r, SLICE_LIT(""));
-    else
+    else if (!slow_command_defers(x, (uint64_t)(end - start)))
         reply_bulk(&x->r, slice_of(value.data + start, (size_t)(end - start) + 1));
 }
 
@@ -317,7 +315,7 @@ void cmd_append(struct exec *x)
 
     if (err == 0 && len != 0 && len + x->argv[2].len > exec_string_max(x))
         err = ERR_TOO_LARGE;
-    if (err == 0 && offload_if_shared(x, len))
+    if (err == 0 && slow_command_defers_edit(x, len, len))
         return;
     if (err == 0)
         err = kv_string_append(kv, x->argv[1], x->argv[2], &len);
@@ -345,7 +343,7 @@ void cmd_setrange(struct exec *x)
     err = kv_string_len(kv, x->argv[1], &len);
     if (err == 0 && x->argv[3].len != 0 && (uint64_t)offset + x->argv[3].len > exec_string_max(x))
         err = ERR_TOO_LARGE;
-    if (err == 0 && x->argv[3].len != 0 && (offload_if_shared(x, len) || !exec_claim_length(x, len, (uint64_t)offset)))
+    if (err == 0 && x->argv[3].len != 0 && (slow_command_defers_edit(x, len, (uint64_t)offset) || !exec_claim_length(x, len, (uint64_t)offset)))
         return;
     if (err == 0 && x->argv[3].len != 0)
         err = kv_string_set_range(kv, x->argv[1], (uint64_t)offset, x->argv[3], &len);

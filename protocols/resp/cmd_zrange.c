@@ -9,6 +9,7 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/slow_command.h"
 
 struct query {
     struct kv_zrange range;
@@ -151,6 +152,8 @@ static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
     if (!parse_bounds(x, at + 1 + swapped, at + 2 - swapped, &q.range))
         return;
     err = find(x, key, &q, &first, &count);
+    if (err == 0 && slow_command_defers_elements(x, key, count))
+        return;
     if (err == 0 && (how & STORES)) {
         struct kv_scores *result;
         uint64_t len;
@@ -314,7 +317,8 @@ static void remove_range(struct exec *x, enum kv_by by)
         (void)kv_elements_len(kv, x->argv[1], KV_ZSET, &len);
         if (count == len) /* needs no memory */
             kv_key_del(kv, x->argv[1]);
-        else if (!remove_ranks(x, kv, first, count, len))
+        else if (slow_command_defers_elements(x, x->argv[1], count) ||
+                 !remove_ranks(x, kv, first, count, len))
             return;
         notify_removed(x->w->front, kv, NOTIFY_ZSET, x->cmd->name, x->argv[1]);
     }

@@ -6,6 +6,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
+#include "protocols/resp/slow_command.h"
 
 static void reply_count(struct exec *x, int err, uint64_t n)
 {
@@ -252,7 +253,8 @@ static void pop_counted(struct exec *x, enum kv_end end)
         return;
     }
     n = MIN_OF((uint64_t)count, len);
-    if (!exec_may_take(&x->r, kv, x->argv[1], n, len, COPIES_POPPED))
+    if (slow_command_defers_elements(x, x->argv[1], n) ||
+        !exec_may_take(&x->r, kv, x->argv[1], n, len, COPIES_POPPED))
         return;
     p.nested = x->r.proto == 3 && x->argc == 3;
     reply_array(&x->r, p.nested ? n : 2 * n);

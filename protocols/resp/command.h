@@ -43,6 +43,11 @@ enum {
                            are locked (P2) */
     CMD_OUTBOX = 1 << 25, /* writes to the outbox of a partition, and has no key that says which (outbox.h) */
     CMD_POP = 1 << 26, /* removes elements that then exist only in its reply (pop_replies.h) */
+    /* Its work grows with stored values, so it may leave the worker (slow_command.h). */
+    CMD_READS_VALUES = 1 << 27,    /* visits all elements of its keys */
+    CMD_COMBINES_VALUES = 1 << 28, /* sorts them, looks them up or stores them */
+    CMD_INTERSECTS = 1 << 29,      /* the same with the elements of its smallest source */
+    CMD_DECLARES_WORK = 1 << 30,   /* the arguments decide; its handler calls slow_command_defers */
 };
 
 enum {

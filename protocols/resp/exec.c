@@ -9,8 +9,10 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "io/inline_mail.h"
+#include "io/loop_watch.h"
 #include "kv/shared_string.h"
 #include "partition/standby.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/blocked.h"
@@ -26,6 +28,7 @@
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/run.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/client_tracking.h"
@@ -182,15 +185,43 @@ static bool may_be_stale(const struct exec *x)
     return x->s->readonly && x->cmd != NULL && (x->cmd->flags & CMD_READONLY);
 }
 
+static bool keys_are_free(const void *exec, const struct partition *p)
+{
+    const struct exec *x = exec;
+
+    if (x->cmd == NULL)
+        return false;
+    return x->cmd->id == COMMAND_EXEC ? transaction_keys_are_free(x, p) : slow_command_admits(x, x->cmd, x->argv, x->argc, p);
+}
+
 static int enter_one(struct exec *x, uint32_t index, struct partition_guard *g)
 {
     struct partition *p = partitions_get(x->w->front->o.partitions, index);
-    int err = partition_enter(p, x->s->db, &x->s->park, g);
+    const struct key_check check = {keys_are_free, x};
+    int err;
 
+    reservation_key_check = &check;
+    err = partition_enter(p, x->s->db, &x->s->park, g);
     /* Without a lease this node cannot know whether another leads by now: what it has may be stale, too. */
     if (GM_UNLIKELY(err == ERR_NOT_LEADER || err == ERR_NO_LEASE) && may_be_stale(x))
         err = partition_enter_stale(p, x->s->db, &x->s->park, g);
+    reservation_key_check = NULL;
     return err != 0 ? err : check_routing(x->s, g, 1);
+}
+
+static int enter_several(struct exec *x, uint32_t n)
+{
+    struct resp_worker *w = x->w;
+    struct partitions *ps = w->front->o.partitions;
+    const struct key_check check = {keys_are_free, x};
+    int err;
+
+    reservation_key_check = &check;
+    err = partition_enter_set(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
+    if (GM_UNLIKELY(err == ERR_NOT_LEADER) && (partitions_are_standby(ps) || at_replica_address(x->s)) && may_be_stale(x))
+        err = partition_enter_set_stale(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
+    reservation_key_check = NULL;
+    return err != 0 ? err : check_routing(x->s, w->guards, n);
 }
 
 /* Of a partition that is led here. The in-sync set has the leader, too. */
@@ -233,7 +264,6 @@ static bool lacks_replicas(const struct exec *x, uint32_t index)
 bool exec_enter_indexes(struct exec *x, uint32_t n)
 {
     struct resp_worker *w = x->w;
-    struct partitions *ps = w->front->o.partitions;
     int err;
 
     index_room(w, n);
@@ -243,14 +273,7 @@ bool exec_enter_indexes(struct exec *x, uint32_t n)
             return false;
         }
     }
-    if (n == 1)
-        err = enter_one(x, w->indexes[0], &w->guards[0]);
-    else
-        err = partition_enter_set(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
-    if (GM_UNLIKELY(err == ERR_NOT_LEADER) && n != 1 && (partitions_are_standby(ps) || at_replica_address(x->s)) && may_be_stale(x))
-        err = partition_enter_set_stale(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
-    if (err == 0 && n != 1)
-        err = check_routing(x->s, w->guards, n);
+    err = n == 1 ? enter_one(x, w->indexes[0], &w->guards[0]) : enter_several(x, n);
     if (err != 0) {
         not_entered(x, err);
         return false;
@@ -558,12 +581,14 @@ void exec_note_reads(struct exec *x)
     }
 }
 
-static void run_pop(struct exec *x)
+static void run_pop(struct exec *x, size_t mark)
 {
     if (!hold_wanted_in(x->w->front, x->s->db)) /* the pop is not recorded, so a crash between its replication and its reply loses the element */
         worker_request_inline_timing(INLINE_NEVER);
     x->pop = pop_ticket_for(x);
     exec_run_handler(x);
+    if (GM_UNLIKELY(x->outcome == EXEC_DEFERRED))
+        slow_command_run(x, mark);
     pop_replies_take(x->s, &x->pop);
     x->pop.front = NULL;
 }
@@ -573,15 +598,25 @@ uint64_t exec_call(struct exec *x, uint64_t began)
     size_t mark = x->r.out->len;
     uint64_t ended;
 
+    LOOP_WATCH("Redis command", x->cmd->fullname);
     x->ran |= x->cmd->flags;
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
     if (x->w->hold != NULL)
         exec_hold_for_keys(x);
-    exec_note_reads(x);
-    if (GM_UNLIKELY(x->cmd->flags & CMD_POP))
-        run_pop(x);
-    else
+    if (GM_LIKELY(!(x->cmd->flags & (CMD_POP | CMD_SIZED_BY_KEYS)))) {
+        exec_note_reads(x);
         exec_run_handler(x);
+    } else if (x->cmd->flags & CMD_POP) {
+        run_pop(x, mark);
+    } else if (!slow_command_defers_by_keys(x)) {
+        exec_run_handler(x);
+    }
+    if (GM_UNLIKELY(x->outcome != EXEC_DONE)) {
+        if (x->outcome == EXEC_DEFERRED)
+            slow_command_run(x, mark);
+        if (offload_will_count(x))
+            return clock_ticks();
+    }
     if (GM_UNLIKELY(x->s->pops != NULL) && !x->in_exec)
         pop_replies_seal(x->s);
     ended = clock_ticks();
@@ -731,7 +766,8 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             prefetch_keys(&x, &keys);
     }
     if (GM_LIKELY(q->size < LARGE_COMMAND) || !exec_refuse_bytes(&x, &keys, q->size)) {
-        if (GM_UNLIKELY(q->size >= OFFLOAD_BYTES) && offload_accepts(&x)) {
+        if (GM_UNLIKELY(q->size >= LARGE_COMMAND) && offload_accepts_large(&x, q->size)) {
+            exec_note_reads(&x);
             err = exec_leave(&x);
             if (err == 0) {
                 note_command(&x);
@@ -927,6 +963,8 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
     x->joined = true;
     x->guards = &g;
     x->guards_count = 1;
+    if (GM_UNLIKELY(g.keys_reserved)) /* only the first command's key was checked */
+        n = i + 1;
     for (;;) {
         g.kv.known = q[k].argv[1];
         g.kv.known_hash = plan->hashes[k];

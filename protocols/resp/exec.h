@@ -16,6 +16,7 @@ enum exec_outcome {
     EXEC_PARKED,  /* run the same command again later: no reply was written, nothing changed that may not
                      change twice */
     EXEC_BLOCKED, /* the command is over, its reply comes later */
+    EXEC_DEFERRED, /* only between a handler and exec_call (slow_command.h) */
 };
 
 struct exec {
@@ -57,6 +58,20 @@ static inline int64_t exec_now_ms(const struct exec *x)
 {
     /* The worker's time is its own; a handler may run on another thread (large_command_offload.h). */
     return x->guards_count != 0 ? x->guards[0].kv.now_ms : worker_wall_ms(x->w->worker);
+}
+/* Whether the handler runs on a background thread, where its session is a stand-in and x->w only leads to the front. */
+static inline bool exec_is_offloaded(const struct exec *x)
+{
+    return x->s->c == NULL;
+}
+/* As exec_kv, for commands that choose random elements. */
+static inline struct kv_ctx *exec_kv_with_rand(struct exec *x, struct slice key)
+{
+    struct kv_ctx *kv = exec_kv(x, key);
+
+    if (!exec_is_offloaded(x))
+        kv->rand = &x->w->rand;
+    return kv;
 }
 /* Visits partitions one after another (P2), inside EXEC, or when all were entered, those that are held: fn under each; a fn that returns
  * false ends the walk. `from` is where to begin. False: the command must stop, an error was written or it is

@@ -5,14 +5,14 @@
 #include "base/mem.h"
 #include "base/memory_budget.h"
 #include "base/thread.h"
-#include "kv/shared_string.h"
 #include "partition/slot_split.h"
+#include "partition/standby.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/slowlog.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/replication/propagate.h"
@@ -23,6 +23,9 @@
 #define COPY_MAX 65536  /* longer replies are sent without copying */
 #define RETRY_US 200    /* retry delay for a locked partition */
 #define PAUSE_POLL_MS 2 /* poll interval while commands are paused */
+/* Isolation copies the names of keys. A command with more or longer ones reserves all keys of its partitions. */
+#define ISOLATED_KEYS_MAX 1024
+#define ISOLATED_KEY_BYTES_MAX 1024
 
 struct offload {
     struct bg_job job;
@@ -39,10 +42,10 @@ struct offload {
     struct io_timer later;      /* waits there while commands are paused */
     struct buf input;           /* owned: what argv points into */
     struct transaction *tx;     /* owned: an EXEC's; NULL: one command */
-    bool counted;               /* the handler had already started */
+    bool stale;                 /* it reads from a replica */
     struct buf out;
     uint64_t reserved_bytes; /* claimed memory, until the command runs */
-    uint64_t ns;
+    uint64_t began_ns, ns;
     int err;
     struct slice argv[];
 };
@@ -50,56 +53,35 @@ struct offload {
 bool offload_allowed(const struct exec *x)
 {
     /* A tracking client must not receive an invalidation before the reply. */
-    return x->s->c != NULL && !x->s->readonly && x->s->track == NULL && !x->in_exec && !x->s->reply_off &&
+    return !exec_is_offloaded(x) && x->s->track == NULL && !x->in_exec && !x->s->reply_off &&
            !x->s->reply_skip && !topic_key_is_exec(x->s);
 }
 
-bool offload_accepts_queued(const struct command *c)
+bool offload_needs_only_keys(const struct command *c, const struct slice *argv, uint32_t argc)
 {
-    switch (c->id) {
-    case COMMAND_GET:
-    case COMMAND_MSET:
-    case COMMAND_MSETNX:
-        return true;
-    case COMMAND_SPOP: /* uses the worker's random generator */
-    case COMMAND_MOVE: /* uses the session's binding and the worker's hold */
-        return false;
-    default:
-        return c->one_key && (c->flags & CMD_WRITE) &&
-               !(c->flags & (CMD_BLOCKING | CMD_ENTERS | CMD_SPAN | CMD_WALKS));
-    }
+    bool sorts = c->id == COMMAND_SORT || c->id == COMMAND_SORT_RO;
+
+    return (sorts || command_is_confined(c, argv, argc)) && c->id != COMMAND_OBJECT_IDLETIME &&
+           !(c->flags & (CMD_BLOCKING | CMD_NOSCRIPT | CMD_ADMIN));
 }
 
-bool offload_accepts(const struct exec *x)
+bool offload_accepts_large(const struct exec *x, uint64_t request_bytes)
 {
-    const uint32_t adds = CMD_WRITE | CMD_DENYOOM;
-
-    if (!offload_allowed(x))
-        return false;
-    if (topic_key_is_named(x))
-        return false;
-    for (uint32_t i = 0; i < x->guards_count; i++)
-        if (x->guards[i].stale) /* the background thread locks partitions only as their leader */
-            return false;
-    switch (x->cmd->id) {
-    case COMMAND_GET:
-    case COMMAND_DUMP:
-    case COMMAND_MSET:
-    case COMMAND_MSETNX:
-    case COMMAND_MSETEX:
-        return true;
-    default:
-        return (x->cmd->acl & ACL_JSON) ? x->cmd->first > 0
-                                        : x->cmd->one_key && (x->cmd->flags & adds) == adds;
-    }
+    return request_bytes + (uint64_t)x->argc * WORK_PER_VISIT >= OFFLOAD_BYTES && x->guards_count != 0 &&
+           !x->guards[0].stale && !(x->cmd->flags & CMD_POP) && offload_allowed(x) &&
+           offload_needs_only_keys(x->cmd, x->argv, x->argc) && !topic_key_is_named(x);
 }
 
 static int enter(struct offload *a, struct partition_park *park)
 {
     struct partitions *ps = a->w->front->o.partitions;
+    uint32_t db = a->stand_in.db;
 
-    return a->n == 1 ? partition_enter(partitions_get(ps, a->indexes[0]), a->stand_in.db, park, a->guards)
-                     : partition_enter_set(ps, a->indexes, a->n, a->stand_in.db, park, a->guards);
+    if (a->n == 1)
+        return (a->stale ? partition_enter_stale : partition_enter)(partitions_get(ps, a->indexes[0]), db,
+                                                                    park, a->guards);
+    return (a->stale ? partition_enter_set_stale : partition_enter_set)(ps, a->indexes, a->n, db, park,
+                                                                        a->guards);
 }
 
 static int leave(struct offload *a)
@@ -135,11 +117,63 @@ static void take_database(struct offload *a)
     a->stand_in.db = db;
 }
 
+/* Among isolated keys, these would have to log the data that they move while a snapshot runs. */
+static bool moves_data(const struct command *c)
+{
+    return c->id == COMMAND_RENAME || c->id == COMMAND_RENAMENX || c->id == COMMAND_LINSERT ||
+           c->id == COMMAND_LREM;
+}
+
+bool offload_list_keys(const struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc,
+                       struct buf *keys)
+{
+    struct command_keys positions;
+
+    for (uint32_t i = 0; i < x->guards_count && moves_data(c); i++)
+        if (x->guards[i].fx.snapshot_running)
+            return false;
+    if (!command_is_confined(c, argv, argc) || !command_keys(c, argv, argc, &positions))
+        return false;
+    EACH_KEY(i, &positions)
+    {
+        if (keys->len == ISOLATED_KEYS_MAX * sizeof(argv[i]) || argv[i].len > ISOLATED_KEY_BYTES_MAX)
+            return false;
+        buf_put(keys, &argv[i], sizeof(argv[i]));
+    }
+    return true;
+}
+
+static void run_unlocked(struct offload *a)
+{
+    struct reservation reservation = {0};
+    struct buf keys = {0};
+    bool are_known = a->tx != NULL ? transaction_list_keys(&a->x, a->tx, &keys)
+                                   : offload_list_keys(&a->x, a->x.cmd, a->argv, a->x.argc, &keys);
+
+    if (a->x.pop.front != NULL && hold_wanted(a->w->front)) /* its record goes to the internal database */
+        are_known = false;
+    else
+        a->x.pop.front = NULL;
+    reservation_run_unlocked(&reservation, a->guards, a->n, are_known ? (const void *)keys.data : NULL,
+                             (uint32_t)(keys.len / sizeof(struct slice)));
+    slow_command_failpoint();
+    if (a->tx != NULL)
+        transaction_run_beside(&a->x, a->tx);
+    else
+        exec_run_handler(&a->x);
+    if (a->tx == NULL && a->guards[0].followed)
+        propagate_command(&a->x);
+    reservation_finish_unlocked(&reservation);
+    reservation_end(&reservation);
+    buf_fini(&keys);
+    for (uint32_t i = 0; i < a->n; i++) /* blocked clients must not get what has expired meanwhile */
+        a->guards[i].kv.now_ms += (int64_t)((clock_mono_ns() - a->began_ns) / 1000000);
+}
+
 static void run(struct bg_job *job)
 {
     struct offload *a = CONTAINER_OF(job, struct offload, job);
     struct tracking_batch invalidations;
-    uint64_t began;
 
     take_database(a);
     /* A handover needs these threads to finish, so they must not wait for one, or for an endless script. */
@@ -155,26 +189,22 @@ static void run(struct bg_job *job)
         a->err = ERR_BUSY;
         return;
     }
-    began = clock_mono_ns();
+    a->began_ns = clock_mono_ns();
     budget_request_resume(a->reserved_bytes);
     a->reserved_bytes = 0;
     a->x.guards = a->guards;
     a->x.guards_count = a->n;
     tracking_batch_begin(&invalidations);
-    if (a->tx != NULL)
-        transaction_run_beside(&a->x, a->tx);
-    else
-        exec_run_handler(&a->x);
+    if (a->tx == NULL || transaction_begin_beside(&a->x, a->tx))
+        run_unlocked(a);
     tracking_batch_end(a->w->front, &invalidations);
-    if (a->tx == NULL && a->guards[0].followed)
-        propagate_command(&a->x);
     if (a->x.r.starved) {
         buf_clear(&a->out);
         reply_err(&a->x.r, ERR_NOMEM);
     }
     a->err = leave(a);
     budget_request_end();
-    a->ns = clock_mono_ns() - began;
+    a->ns = clock_mono_ns() - a->began_ns;
 }
 
 static void release(void *data)
@@ -196,11 +226,6 @@ static void track_writes(struct offload *a)
         if (holds)
             exec_hold_for(&a->x, g);
     }
-}
-
-static bool is_slow(const struct offload *a)
-{
-    return a->ns / 1000 >= __atomic_load_n(&a->w->front->slow_us, __ATOMIC_RELAXED);
 }
 
 static void send_reply(struct offload *a)
@@ -227,17 +252,21 @@ static void send_reply(struct offload *a)
             reply_err(&x.r, a->err);
     }
     x.r = a->x.r;
-    if (!a->counted)
+    if (a->tx == NULL)
         exec_count(&x, a->ns, 0);
-    else if ((x.cmd->acl & ACL_JSON) && is_slow(a)) /* the worker has timed only the trial */
-        slowlog_add(&x, a->ns / 1000);
-    if (a->tx != NULL && a->err == 0)
+    else if (a->err == 0)
         transaction_count_beside(&x, a->tx);
+    if (a->err == 0)
+        pop_replies_take(s, &a->x.pop);
     if (a->out.len > COPY_MAX) {
         conn_write_ref(s->c, a->out.data, a->out.len, release, a->out.data);
         a->out = (struct buf){0};
     } else {
         conn_write(s->c, a->out.data, a->out.len);
+    }
+    if (s->pops != NULL) {
+        pop_replies_seal(s);
+        pop_replies_confirm(s, 0);
     }
     if (a->w->hold != NULL)
         hold_arm(a->w);
@@ -282,6 +311,7 @@ static void wait_on_worker(struct offload *a)
 static void offload_free(struct offload *a)
 {
     budget_request_abandon(a->reserved_bytes);
+    pop_abandon(&a->x.pop);
     buf_fini(&a->input);
     buf_fini(&a->out);
     if (a->tx != NULL)
@@ -305,6 +335,9 @@ static uint32_t collect_indexes(struct exec *x, struct command_keys *ret_keys)
     uint32_t n = 0;
 
     CHECK(command_keys(x->cmd, x->argv, x->argc, ret_keys));
+    if (!command_is_confined(x->cmd, x->argv, x->argc) && !cluster_on(x->w->front))
+        for (uint32_t i = 0; i < partitions_key_count(x->w->front->o.partitions); i++)
+            n = exec_index_add(x, n, i);
     EACH_KEY(i, ret_keys)
     n = exec_index_add(x, n, exec_index_of_key(x, x->argv[i]));
     return n;
@@ -348,7 +381,7 @@ static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slo
     a->slot_version = x->s->slot_version;
     a->w = x->w;
     a->reserved_bytes = budget_request_detach();
-    a->stand_in.db = x->s->db;
+    slow_command_stand_in(x, &a->stand_in);
     a->database = database_index(x->w->front, x->s->db);
     a->x =
         (struct exec){.s = &a->stand_in,
@@ -358,6 +391,7 @@ static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slo
                       .argc = argc,
                       .r = {.out = &a->out, .proto = x->r.proto, .refusable = !(x->cmd->flags & CMD_WRITE)},
                       .slot = slot,
+                      .pop = {.front = x->pop.front},
                       .ran = x->ran | x->cmd->flags};
     io_timer_init(&a->later, poll_pause);
     a->job.run = run;
@@ -379,7 +413,7 @@ void offload_start(struct exec *x)
     take_partitions(a, x, collect_indexes(x, &keys));
     for (uint32_t i = 0; i < x->argc; i++)
         bytes += x->argv[i].len;
-    a->counted = x->guards != NULL;
+    a->stale = x->guards_count != 0 && x->guards[0].stale;
     /* Taking the input buffer copies the bytes after the command, which may be far more after a wait. Each
      * argument has up to 16 bytes of framing. */
     if (bytes >= OFFLOAD_BYTES && bytes + 16ull * x->argc >= x->w->current_len / 2)
@@ -398,15 +432,9 @@ void offload_start(struct exec *x)
           placement_slot(x->argv[keys.first])); /* a command batched with others has not computed its slot */
 }
 
-bool offload_if_shared(struct exec *x, uint64_t len)
+bool offload_will_count(const struct exec *x)
 {
-    struct slice value;
-
-    if (GM_LIKELY(len < OFFLOAD_BYTES) || !offload_accepts(x) ||
-        kv_string_get(exec_kv(x, x->argv[1]), x->argv[1], &value) != 0 || !kv_string_is_shared(value))
-        return false;
-    offload_start(x);
-    return true;
+    return x->outcome == EXEC_BLOCKED && x->s->offload != NULL && x->s->offload->tx == NULL;
 }
 
 void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n)
@@ -415,7 +443,6 @@ void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t 
 
     take_partitions(a, x, n);
     a->tx = tx;
-    a->counted = true;
     start(x, a, 0, x->slot);
 }
 

@@ -19,6 +19,7 @@ libresp_a_SOURCES = \
 	%D%/mode_change.h \
 	%D%/large_command_offload.c \
 	%D%/large_command_offload.h \
+	%D%/slow_command.c %D%/slow_command.h \
 	%D%/scripting/nested_loop.c \
 	%D%/scripting/nested_loop.h \
 	%D%/blocked.c \

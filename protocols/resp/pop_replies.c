@@ -8,6 +8,7 @@
 #include "config/config.h"
 #include "io/write_progress.h"
 #include "log/pop_outcomes.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/transaction.h"
 
@@ -85,6 +86,7 @@ void pop_record(struct pop_ticket *t, struct kv_ctx *kv, const struct kv_pop *po
     if (id.number != 0 && kv_pop_record_add(kv, id, pop) == 0) {
         t->number = id.number;
         t->partition = partition_index(g->p);
+        reservation_continue_unlocked();
         return;
     }
     if (id.number != 0)

@@ -176,7 +176,8 @@ bool exec_may_note(struct exec *x, struct slice key)
     const struct resp_front *f = x->w->front;
     const struct partition_guard *g = exec_guard(x, key);
 
-    return !g->stale && !(x->in_exec && cluster_has_slots(f)) && key.len < LARGE_COMMAND &&
+    return !g->stale && !(x->in_exec && cluster_has_slots(f)) && !exec_is_offloaded(x) &&
+           key.len < LARGE_COMMAND &&
            (f->o.store == NULL || log_store_engine_may_grow(f->o.store, ENGINE_KEYS)) &&
            !exec_lacks_replicas(x, partition_index(g->p));
 }

@@ -7,6 +7,7 @@
 #include "partition/memory_accounting.h"
 #include "partition/pause.h"
 #include "partition/standby.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/command_memory.h"
@@ -14,6 +15,7 @@
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
@@ -898,15 +900,56 @@ static void run_pieces(struct exec *x, struct transaction *tx)
 
 /* ---- EXEC beside the worker ----
  *
- * Long values are copied into keyspace and log on a background thread, as those of single commands (large_command_offload.h). Only
- * with commands that need the keyspace alone. */
+ * A large or slow transaction is offloaded like a single command (large_command_offload.h), if its commands need
+ * only the keyspace. Otherwise each of its slow commands runs in place (slow_command.h). */
 
-static bool runs_beside(const struct exec *x, const struct transaction *tx)
+static bool is_slow(struct exec *x, const struct transaction *tx)
 {
-    if (tx->bytes < OFFLOAD_BYTES || x->s->restricted || !offload_allowed(x))
+    uint64_t work = tx->bytes + (uint64_t)tx->count * WORK_PER_VISIT;
+
+    if ((tx->flags & CMD_POP) && !tx->writes_more) /* its pops are recorded, each with its own ticket */
         return false;
-    for (uint32_t i = 0; i < tx->count; i++) {
-        if (!offload_accepts_queued(tx->queue[i].cmd))
+    for (const struct queued *q = tx->queue; (tx->flags & CMD_SIZED_BY_KEYS) && q < tx->queue + tx->count; q++)
+        if ((q->cmd->flags & CMD_SIZED_BY_KEYS) && work < SLOW_WORK)
+            work += slow_command_work(x, q->cmd, q->argv, q->argc);
+    return work >= SLOW_WORK;
+}
+
+static bool runs_beside(struct exec *x, const struct transaction *tx)
+{
+    if (x->guards_count == 0 || x->guards[0].stale || !is_slow(x, tx) || x->s->restricted || !offload_allowed(x))
+        return false;
+    for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++) {
+        struct exec probe = {.s = x->s, .w = x->w, .cmd = q->cmd, .argv = q->argv, .argc = q->argc};
+
+        if (!offload_needs_only_keys(q->cmd, q->argv, q->argc) || topic_key_is_named(&probe))
+            return false;
+    }
+    return true;
+}
+
+bool transaction_list_keys(const struct exec *x, const struct transaction *tx, struct buf *keys)
+{
+    for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++)
+        if (!offload_list_keys(x, q->cmd, q->argv, q->argc, keys))
+            return false;
+    return true;
+}
+
+bool transaction_keys_are_free(const struct exec *x, const struct partition *p)
+{
+    const struct transaction *tx = x->s->tx;
+
+    if (tx == NULL)
+        return false;
+    for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++)
+        if (!slow_command_admits(x, q->cmd, q->argv, q->argc, p))
+            return false;
+    LIST_FOREACH (node, &tx->watched) {
+        const struct watched *wd = LIST_ENTRY(node, struct watched, node);
+
+        if (wd->index == partition_index(p) && wd->watch.key != NULL &&
+            !partition_key_is_free(p, wd->watch.db, slice_of(wd->watch.key, wd->watch.key_len), false))
             return false;
     }
     return true;
@@ -917,16 +960,21 @@ void transaction_taint_beside(struct transaction *tx)
     tx->tainted = !list_empty(&tx->watched);
 }
 
+bool transaction_begin_beside(struct exec *x, struct transaction *tx)
+{
+    keep_time(x, tx); /* off a worker, the clock was read for each partition */
+    tx->refused = watches_dirty(x, tx) || tx->tainted;
+    if (tx->refused)
+        reply_null_array(&x->r);
+    for (uint32_t i = 0; i < x->guards_count; i++) /* watches may be in other databases */
+        x->guards[i].kv.db = x->s->db;
+    return !tx->refused;
+}
+
 void transaction_run_beside(struct exec *x, struct transaction *tx)
 {
     struct exec inner = *x;
 
-    keep_time(x, tx); /* off a worker, the clock was read for each partition */
-    if (watches_dirty(x, tx) || tx->tainted) {
-        tx->refused = true;
-        reply_null_array(&x->r);
-        return;
-    }
     reply_array(&x->r, tx->count);
     inner.in_exec = true;
     for (uint32_t i = 0; i < tx->count; i++) {

@@ -51,12 +51,18 @@ bool transaction_queues(const struct command *c);
 /* Copies the command behind the others and answers QUEUED. */
 void transaction_queue(struct exec *x);
 
-/* An EXEC that runs beside the worker (large_command_offload.h). On any thread, in the partitions that it needs: asks the watches, runs and answers. */
+/* An EXEC that runs beside the worker (large_command_offload.h). On any thread, in the partitions that it needs: checks the watches. False: it has replied. */
+bool transaction_begin_beside(struct exec *x, struct transaction *tx);
+/* As offload_list_keys, for all of its commands. */
+bool transaction_list_keys(const struct exec *x, const struct transaction *tx, struct buf *keys);
+/* Runs the commands and replies. */
 void transaction_run_beside(struct exec *x, struct transaction *tx);
 /* Then on the worker: its commands are counted. */
 void transaction_count_beside(struct exec *x, const struct transaction *tx);
 /* What it watches has changed: it runs nothing. */
 void transaction_taint_beside(struct transaction *tx);
+/* As slow_command_admits, for x's EXEC and its watches. */
+bool transaction_keys_are_free(const struct exec *x, const struct partition *p);
 void transaction_free(struct resp_worker *w, struct transaction *tx);
 /* Puts the partitions of everything EXEC may touch into w->indexes, and returns their number. */
 uint32_t transaction_collect_indexes(struct exec *x, struct transaction *tx);

@@ -45,7 +45,7 @@ static int apply_put(struct kv_ref *r, enum kv_type type, struct reader *rd)
     while (reader_left(rd) > 0) {
         struct slice name, value;
 
-        if (is_table(r->e) && !elements_timed(r->e))
+        if (is_table(r->e) && !elements_timed(r->e) && r->db_index != KV_DB_INTERNAL)
             return members_put_all(r->kv, entry_object(r->e), rd);
         name = reader_lslice(rd);
         value = type == KV_SET ? SLICE_NONE : reader_lslice(rd);

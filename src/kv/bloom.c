@@ -176,6 +176,7 @@ int kv_bloom_apply(struct kv_ref *r, enum effect_kind kind, struct slice value)
 
     if (kind == EFFECT_KV_BLOOM_LAYER)
         return apply_layer(r, index, &rd);
+    r->kv->superseded += kind == EFFECT_KV_BLOOM_RANGE;
     if (b != NULL && index < b->count)
         (kind == EFFECT_KV_BLOOM_RANGE ? apply_range : apply_bits)(&b->layers[index], &rd);
     return rd.bad ? ERR_CORRUPT : 0;

@@ -109,7 +109,7 @@ static void replace_compact(struct kv_ref *r, struct compact *c, size_t bytes_be
     *r->kv->bytes += compact_bytes(c) - bytes_before;
 }
 
-bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct slice value)
+static inline bool put_element(struct kv_ref *r, enum kv_type type, struct slice name, struct slice value)
 {
     unsigned parts = elements_parts(type);
     struct kv *kv = r->kv;
@@ -151,7 +151,18 @@ bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct
     return !found;
 }
 
-bool elements_drop(struct kv_ref *r, struct slice name)
+bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct slice value)
+{
+    bool is_internal = r->db_index == KV_DB_INTERNAL, is_new;
+
+    if (GM_UNLIKELY(is_internal))
+        kv_supersede_internal_element(r, name, &value);
+    is_new = put_element(r, type, name, value);
+    r->kv->superseded += !is_new && type != KV_SET && !is_internal;
+    return is_new;
+}
+
+static inline bool drop_element(struct kv_ref *r, struct slice name)
 {
     unsigned parts = elements_parts(entry_type(r->e));
     struct compact *c;
@@ -169,6 +180,17 @@ bool elements_drop(struct kv_ref *r, struct slice name)
     replace_compact(r, elements_are_intset(r->e) ? intset_remove(c, at) : compact_remove(c, at, parts),
                     before);
     return true;
+}
+
+bool elements_drop(struct kv_ref *r, struct slice name)
+{
+    bool is_internal = r->db_index == KV_DB_INTERNAL, existed;
+
+    if (GM_UNLIKELY(is_internal))
+        kv_supersede_internal_element(r, name, NULL);
+    existed = drop_element(r, name);
+    r->kv->superseded += existed && !is_internal;
+    return existed;
 }
 
 uint64_t elements_count(const struct kv_entry *e)

@@ -27,10 +27,12 @@ static struct kv_json *store(struct kv_ref *r, struct doc_value root, uint64_t v
     struct kv_json *document = mem_alloc(sizeof(*document));
 
     *document = (struct kv_json){root, version, sizeof(*document) + doc_bytes(&root)};
-    if (r->e == NULL)
+    if (r->e == NULL) {
         kv_ref_insert(r, entry_new(KV_JSON, ENC_JSON, r->key, 0, 0));
-    else
+    } else {
+        kv_ref_supersede(r);
         kv_entry_release_object(r->kv, r->e);
+    }
     entry_object_set(r->e, document);
     *r->kv->bytes += document->bytes;
     return document;
@@ -46,7 +48,7 @@ static int edit(struct kv_ref *r, struct slice edits)
         document = store(r, doc_clone(&document->root), document->version);
     }
     *r->kv->bytes -= document->bytes;
-    err = doc_apply_edits(&document->root, edits, &document->bytes);
+    err = doc_apply_edits(&document->root, edits, &document->bytes, &r->kv->superseded);
     *r->kv->bytes += document->bytes;
     document->version++;
     return err;

@@ -201,7 +201,7 @@ static bool apply_edit(struct doc_value *root, struct doc_edit *e, uint64_t *byt
     return true;
 }
 
-int doc_apply_edits(struct doc_value *root, struct slice edits, uint64_t *bytes)
+int doc_apply_edits(struct doc_value *root, struct slice edits, uint64_t *bytes, uint64_t *superseded)
 {
     struct reader r = reader_of(edits);
     int err = 0;
@@ -210,6 +210,7 @@ int doc_apply_edits(struct doc_value *root, struct slice edits, uint64_t *bytes)
         struct doc_edit e;
 
         err = doc_edit_read(&r, &e);
+        *superseded += err == 0 && e.operation != DOC_APPEND && e.operation != DOC_INSERT;
         if (err == 0 && !apply_edit(root, &e, bytes))
             err = ERR_MISMATCH;
         doc_edit_fini(&e);

@@ -32,7 +32,8 @@ void doc_edit_write(struct buf *out, enum doc_operation operation, const struct 
 int doc_edit_read(struct reader *r, struct doc_edit *ret);
 void doc_edit_fini(struct doc_edit *e);
 /* Applies edits in order and keeps *bytes, which includes doc_bytes(root), current. ERR_CORRUPT. ERR_MISMATCH:
- * an edit does not fit the document; those before it were applied. */
-int doc_apply_edits(struct doc_value *root, struct slice edits, uint64_t *bytes);
+ * an edit does not fit the document; those before it were applied. Edits that may replace or remove data are
+ * added to *superseded. */
+int doc_apply_edits(struct doc_value *root, struct slice edits, uint64_t *bytes, uint64_t *superseded);
 
 #endif

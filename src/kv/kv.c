@@ -131,19 +131,25 @@ static void (*object_free(const struct kv_entry *e, uint64_t *ret_bytes, uint64_
     return NULL;
 }
 
-int kv_key_bytes(struct kv_ctx *c, struct slice key, uint64_t *ret)
+uint64_t kv_ref_bytes(const struct kv_ref *r)
 {
     uint64_t bytes = 0, count = 0;
+
+    object_free(r->e, &bytes, &count);
+    if (entry_encoding(r->e) == ENC_TABLE)
+        bytes += table_bytes(&((const struct members *)entry_object(r->e))->table);
+    if (elements_timed(r->e))
+        bytes += kv_ttls_bytes(r);
+    return size_class(entry_size_of(r->e)) + bytes;
+}
+
+int kv_key_bytes(struct kv_ctx *c, struct slice key, uint64_t *ret)
+{
     struct kv_ref r;
 
     if (!kv_ref_read(c, key, &r))
         return ERR_NOT_FOUND;
-    object_free(r.e, &bytes, &count);
-    if (entry_encoding(r.e) == ENC_TABLE)
-        bytes += table_bytes(&((const struct members *)entry_object(r.e))->table);
-    if (elements_timed(r.e))
-        bytes += kv_ttls_bytes(&r);
-    *ret = size_class(entry_size_of(r.e)) + bytes;
+    *ret = kv_ref_bytes(&r);
     return 0;
 }
 
@@ -203,6 +209,8 @@ void kv_ref_find_hashed(struct kv *kv, uint32_t db, struct slice key, uint64_t h
 
     if (GM_UNLIKELY(db != 0)) {
         CHECK(db < KV_DB_COUNT);
+        if (db == KV_DB_INTERNAL && kv->needs_internal != NULL)
+            kv->needs_internal(kv->needs_internal_arg);
         d = kv->dbs[db] != NULL ? kv->dbs[db] : kv_db_create(kv, db);
     }
     slot = table_find(&d->keys, hash, entry_matches, &key);
@@ -282,8 +290,7 @@ void kv_ref_replace(struct kv_ref *r, struct kv_entry *e)
     mem_free(old);
 }
 
-/* Frees the entry, but not what it owns. */
-static void drop_entry(struct kv_ref *r)
+void kv_ref_drop_entry(struct kv_ref *r)
 {
     struct kv_entry *e = r->e;
 
@@ -300,7 +307,8 @@ void kv_ref_remove(struct kv_ref *r)
 {
     kv_ref_part(r);
     kv_entry_release_object(r->kv, r->e);
-    drop_entry(r);
+    kv_ref_supersede(r);
+    kv_ref_drop_entry(r);
 }
 
 uint64_t kv_ref_detach(struct kv_ref *r)
@@ -309,7 +317,8 @@ uint64_t kv_ref_detach(struct kv_ref *r)
 
     object_free(r->e, &bytes, &count);
     *r->kv->bytes -= bytes;
-    drop_entry(r);
+    kv_ref_supersede(r);
+    kv_ref_drop_entry(r);
     return bytes;
 }
 
@@ -503,6 +512,7 @@ static void clear(struct kv *kv, uint32_t db)
         kv_touched_all(kv, db);
     if (d->keys.count == 0)
         return;
+    kv->superseded++;
     if (db != KV_DB_INTERNAL) {
         kv->keys -= d->keys.count;
         kv->expires -= d->expires.count;

@@ -334,6 +334,7 @@ void list_put(struct kv *kv, struct kv_list *l, int64_t index, struct slice valu
 
     CHECK(index > -KV_LIST_INDEX_MAX && index < KV_LIST_INDEX_MAX);
     if (i >= 0 && index < chunk_end(at(l, (uint32_t)i))) {
+        kv->superseded++;
         chunk_set(kv, l, (uint32_t)i, index, value);
         return;
     }
@@ -359,6 +360,7 @@ void list_put(struct kv *kv, struct kv_list *l, int64_t index, struct slice valu
 
 void list_cut_head(struct kv *kv, struct kv_list *l, int64_t head)
 {
+    kv->superseded += l->n != 0 && list_head(l) < head;
     while (l->n != 0 && chunk_end(at(l, 0)) <= head)
         chunk_drop(kv, l, 0);
     if (l->n != 0 && at(l, 0)->base < head) {
@@ -372,6 +374,7 @@ void list_cut_head(struct kv *kv, struct kv_list *l, int64_t head)
 
 void list_cut_tail(struct kv *kv, struct kv_list *l, int64_t tail)
 {
+    kv->superseded += l->n != 0 && list_tail(l) > tail;
     while (l->n != 0 && at(l, l->n - 1)->base >= tail)
         chunk_drop(kv, l, l->n - 1);
     if (l->n != 0 && chunk_end(at(l, l->n - 1)) > tail) {
@@ -592,6 +595,7 @@ void list_remove_runs(struct kv *kv, struct kv_list *l, enum kv_end side, struct
     int64_t shift = side == KV_HEAD ? runs.total : 0, length = list_tail(l) - list_head(l);
     uint32_t i = side == KV_HEAD ? 0 : (uint32_t)MAX_OF(chunk_at_or_before(l, runs.from), (int64_t)0), kept = i;
 
+    kv->superseded++;
     note_length(kv, l, length, length - runs.total);
     for (; i < l->n && (side == KV_TAIL || shift != 0); i++) {
         struct chunk *k = at(l, i);

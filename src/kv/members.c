@@ -173,7 +173,8 @@ int members_put_all(struct kv *kv, struct members *m, struct reader *rd)
         for (unsigned i = 0; i < n; i++)
             table_prefetch_entry(&m->table, hashes[i]);
         for (unsigned i = 0; i < n; i++)
-            put_hashed(kv, m, names[i], values[i], hashes[i]);
+            if (!put_hashed(kv, m, names[i], values[i], hashes[i]) && m->pairs)
+                kv->superseded++;
     }
     return 0;
 }

@@ -15,3 +15,5 @@ libkv_a_SOURCES += %D%/shared_string.h
 libkv_a_SOURCES += %D%/observer.c %D%/observer.h
 libkv_a_SOURCES += %D%/pop_records.c %D%/pop_records.h
 libkv_a_SOURCES += %D%/rdb_dump.c %D%/rdb_dump.h
+libkv_a_SOURCES += %D%/isolation.c %D%/isolation.h
+libkv_a_SOURCES += %D%/superseded.c %D%/superseded.h

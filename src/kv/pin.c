@@ -51,6 +51,17 @@ void kv_let_go(struct kv *kv, void (*fn)(void *p), void *p, bool later)
     kv->let_go = g;
 }
 
+void kv_take_over_let_go(struct kv *kv, struct kv *from)
+{
+    while (from->let_go != NULL) {
+        struct let_go *g = from->let_go;
+
+        from->let_go = g->next;
+        g->next = kv->let_go;
+        kv->let_go = g;
+    }
+}
+
 void kv_unpin_all(struct kv *kv)
 {
     mem_free(kv->pins);

@@ -3,8 +3,6 @@
 #include "base/mem.h"
 #include "kv/state.h"
 
-#define RECORDS SLICE_LIT("pops")
-
 enum { SCAN_RECORDS = 256, FIXED_BYTES_MAX = 4 * VARINT_MAX + 2 };
 
 /* A copy for lookups that do not count as a use of the key. */
@@ -108,7 +106,8 @@ int kv_pop_record_put(const struct kv_ctx *c, struct pop_id id, struct slice val
     uint8_t bytes[POP_ID_BYTES];
     uint64_t added;
 
-    return kv_hash_set(&internal, RECORDS, (struct slice[]){pop_id_encode(id, bytes), value}, 1, &added);
+    return kv_hash_set(&internal, KV_POP_RECORDS_KEY, (struct slice[]){pop_id_encode(id, bytes), value}, 1,
+                       &added);
 }
 
 int kv_pop_record_add(const struct kv_ctx *c, struct pop_id id, const struct kv_pop *pop)
@@ -137,7 +136,7 @@ bool kv_pop_record_get(const struct kv_ctx *c, struct pop_id id, struct slice *r
     struct kv_ctx internal = context_in(c, KV_DB_INTERNAL);
     uint8_t bytes[POP_ID_BYTES];
 
-    return kv_hash_get(&internal, RECORDS, pop_id_encode(id, bytes), ret_value) == 0;
+    return kv_hash_get(&internal, KV_POP_RECORDS_KEY, pop_id_encode(id, bytes), ret_value) == 0;
 }
 
 bool pop_record_decode(struct slice value, struct pop_record *ret)
@@ -180,7 +179,7 @@ uint64_t kv_pop_records_scan(const struct kv_ctx *c, uint64_t cursor, struct buf
 {
     struct kv_ctx internal = context_in(c, KV_DB_INTERNAL);
 
-    return kv_elements_scan(&internal, RECORDS, KV_HASH, cursor, SCAN_RECORDS, select_record,
+    return kv_elements_scan(&internal, KV_POP_RECORDS_KEY, KV_HASH, cursor, SCAN_RECORDS, select_record,
                             &(struct selection){{KV_DB_ANY}, ids});
 }
 
@@ -188,7 +187,7 @@ static void select_databases(const struct kv_ctx *c, uint32_t a, uint32_t b, str
 {
     struct kv_ctx internal = context_in(c, KV_DB_INTERNAL);
 
-    (void)kv_hash_each(&internal, RECORDS, select_record, &(struct selection){{a, b}, ids});
+    (void)kv_hash_each(&internal, KV_POP_RECORDS_KEY, select_record, &(struct selection){{a, b}, ids});
 }
 
 /* ---- removing and changing ---- */
@@ -205,7 +204,7 @@ void kv_pop_records_remove(const struct kv_ctx *c, struct slice ids)
     fields = mem_alloc(count * sizeof(fields[0]));
     for (size_t i = 0; i < count; i++)
         fields[i] = slice_of(ids.data + i * POP_ID_BYTES, POP_ID_BYTES);
-    (void)kv_hash_del(&internal, RECORDS, fields, count, &removed);
+    (void)kv_hash_del(&internal, KV_POP_RECORDS_KEY, fields, count, &removed);
     mem_free(fields);
 }
 

@@ -47,6 +47,7 @@ struct kv {
     struct buf value;   /* an effect's, while a command makes it */
     struct buf met;     /* expire.c: expired keys that readers have met, each a uvarint for its database and an lslice */
     uint64_t expired_total, evicted_total;
+    uint64_t superseded;    /* superseded.h */
     uint64_t keys, expires; /* of the databases that SELECT reaches */
     uint64_t timed;         /* hashes with fields that have a time to live */
     uint32_t apply_clock;   /* kv_set_apply_time, as entries keep it */
@@ -68,6 +69,9 @@ struct kv {
     struct table blocked; /* struct kv_name, owned */
     int64_t due_ms;       /* atomic: no kv_blocked.due_ms is earlier; 0: there is none */
     struct db_permutation swaps; /* swap.c: since kv_new */
+    /* isolation.c: called before a look-up in KV_DB_INTERNAL while another keyspace has that database */
+    void (*needs_internal)(void *arg);
+    void *needs_internal_arg;
     /* databases.c */
     struct kv_db *dbs[KV_DB_COUNT]; /* borrowed from the list at `first`; NULL: never used */
 };
@@ -147,10 +151,11 @@ static inline void kv_value_room(struct kv_ctx *c, enum effect_kind kind, struct
     }
 }
 
-/* Whether a change of the key may be logged as an effect that moves data without carrying it. Change capture derives its records from effects and needs the data. */
+/* Whether a change of the key may be logged as an effect that moves data without carrying it. Change capture derives its records from effects and needs the data.
+ * A running snapshot would not learn of a move among isolated keys (isolation.h). */
 static inline bool kv_may_log_move(const struct kv_ctx *c, struct slice key)
 {
-    return !kv_tap_wants(c->kv, c->db, key);
+    return !kv_tap_wants(c->kv, c->db, key) && (!c->kv->walking || c->kv->origins != NULL);
 }
 
 /* ---- look-up: kv.c -------------------------------------------------------------------------------------------------- */
@@ -206,6 +211,18 @@ static inline bool kv_ref_read(struct kv_ctx *c, struct slice key, struct kv_ref
 void kv_ref_expired(struct kv_ctx *c, struct kv_ref *r);
 /* For writing: an expired key is removed, with its effect. */
 bool kv_ref_write(struct kv_ctx *c, struct slice key, struct kv_ref *ret);
+/* superseded.c: the key's value is about to be replaced or removed. */
+#define KV_POP_RECORDS_KEY SLICE_LIT("pops")
+void kv_supersede_internal_key(const struct kv_ref *r);
+static inline void kv_ref_supersede(const struct kv_ref *r)
+{
+    if (GM_LIKELY(r->db_index != KV_DB_INTERNAL))
+        r->kv->superseded++;
+    else
+        kv_supersede_internal_key(r);
+}
+/* The same for an element, which need not exist. `new_value` is NULL for a removal. */
+void kv_supersede_internal_element(const struct kv_ref *r, struct slice name, const struct slice *new_value);
 /* Links a new entry at a missing key. */
 void kv_ref_insert(struct kv_ref *r, struct kv_entry *e);
 /* Puts another entry of the same key in place of the present one, whose memory is freed (not what it owns). */
@@ -214,6 +231,10 @@ void kv_ref_replace(struct kv_ref *r, struct kv_entry *e);
 void kv_ref_remove(struct kv_ref *r);
 /* Removes the key; the caller takes over what it owns. Returns the bytes of that, which the database no longer counts. */
 uint64_t kv_ref_detach(struct kv_ref *r);
+/* Frees the entry alone. What it owns stays counted, and nothing is superseded. */
+void kv_ref_drop_entry(struct kv_ref *r);
+/* The memory of the entry and of what it owns. */
+uint64_t kv_ref_bytes(const struct kv_ref *r);
 /* Sets or clears (0) the TTL; may replace the entry. */
 void kv_ref_expire(struct kv_ref *r, int64_t at_ms);
 /* The key has changed: watchers are told. */
@@ -244,6 +265,7 @@ void kv_blocked_fini(struct kv *kv);
 void kv_pin(struct kv *kv, const void *element);
 bool kv_is_pinned(const struct kv *kv, const void *element);
 void kv_unpin_all(struct kv *kv);
+void kv_take_over_let_go(struct kv *kv, struct kv *from); /* what `from` has kept for the pins of `kv` */
 /* Frees what may be or contain something pinned: now, or in the background (`later`), or after the pins. */
 void kv_let_go(struct kv *kv, void (*fn)(void *p), void *p, bool later);
 

@@ -50,6 +50,7 @@ static uint64_t trim(struct kv_ctx *c, struct slice key, struct kv_stream *s,
     if (how->refs == KV_REFS_DROP)
         stream_drop_refs(c, key, s, last);
     n = stream_cut(s, last);
+    c->kv->superseded += n;
     stream_put_id(kv_value_begin(c->kv), last);
     effect_add(c->fx, EFFECT_KV_STREAM_TRIM, c->db, key, buf_slice(&c->kv->value));
     return n;

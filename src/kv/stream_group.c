@@ -336,7 +336,7 @@ int kv_group_del(struct kv_ctx *c, struct slice key, struct slice group)
     if (err != 0)
         return err;
     before = s->bytes;
-    stream_group_drop(s, group);
+    c->kv->superseded += stream_group_drop(s, group);
     stream_count_bytes(c->kv, s, before);
     buf_put_lslice(b, group);
     effect_add(c->fx, EFFECT_KV_STREAM_GROUP_DEL, c->db, key, buf_slice(b));
@@ -438,7 +438,7 @@ int kv_consumer_del(struct kv_ctx *c, struct slice key, struct slice group, stru
     *ret_was = true;
     *ret_pending = was->pending.count;
     before = s->bytes;
-    consumer_drop(s, g, consumer);
+    c->kv->superseded += consumer_drop(s, g, consumer);
     stream_count_bytes(c->kv, s, before);
     buf_put_lslice(b, group);
     buf_put_lslice(b, consumer);

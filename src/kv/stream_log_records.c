@@ -137,8 +137,15 @@ static void put_pending(struct buf *b, struct kv_stream_id *before, int64_t *bef
     *before_ms = p->delivered_ms;
 }
 
+static bool removes_data(enum effect_kind kind)
+{
+    return kind == EFFECT_KV_STREAM_TRIM || kind == EFFECT_KV_STREAM_DEL ||
+           kind == EFFECT_KV_STREAM_GROUP_DEL || kind == EFFECT_KV_STREAM_CONSUMER_DEL;
+}
+
 void id_list_add(struct id_list *l, struct kv_stream_id id, const struct pending *p)
 {
+    l->c->kv->superseded += removes_data(l->kind);
     if (l->b.len + 5 * VARINT_MAX > MIN_OF((size_t)LIST_BYTES, kv_effect_max(l->c->kv)) && l->b.len != 0) {
         effect_add(l->c->fx, l->kind, l->c->db, l->key, buf_slice(&l->b));
         buf_clear(&l->b);
@@ -325,6 +332,7 @@ int stream_apply(struct kv_ref *r, enum effect_kind kind, struct slice value)
     } else if (s == NULL) {
         return 0;
     } else {
+        r->kv->superseded += removes_data(kind);
         err = apply(s, kind, &rd);
     }
     stream_count_bytes(r->kv, s, before);

@@ -106,7 +106,7 @@ static struct blob *writable_blob(struct kv *kv, struct kv_entry *e)
     return b;
 }
 
-void kv_string_put(struct kv_ref *r, struct slice value, int64_t expire_at)
+static void put_value(struct kv_ref *r, struct slice value, int64_t expire_at)
 {
     struct kv_entry *e = r->e;
     int64_t number;
@@ -171,6 +171,13 @@ void kv_string_put(struct kv_ref *r, struct slice value, int64_t expire_at)
     kv_ref_replace(r, e);
 }
 
+void kv_string_put(struct kv_ref *r, struct slice value, int64_t expire_at)
+{
+    if (r->e != NULL)
+        kv_ref_supersede(r);
+    put_value(r, value, expire_at);
+}
+
 /* Makes a string a blob of at least `room` bytes, at least doubling when it grows, and returns it. */
 static struct blob *make_blob(struct kv_ref *r, size_t room)
 {
@@ -215,6 +222,8 @@ int kv_string_put_range(struct kv_ref *r, uint64_t offset, struct slice part)
         return ERR_TOO_LARGE;
     old = r->e == NULL ? 0 : entry_encoding(r->e) == ENC_BLOB ? ((struct blob *)entry_object(r->e))->len
                                                               : kv_string_bytes(r->kv, r->e).len;
+    if (offset < old)
+        kv_ref_supersede(r);
     if (MAX_OF(end, old) <= ENTRY_INLINE_MAX) {
         uint8_t value[ENTRY_INLINE_MAX];
         struct slice now = r->e == NULL ? SLICE_NONE : kv_string_bytes(r->kv, r->e);
@@ -224,7 +233,7 @@ int kv_string_put_range(struct kv_ref *r, uint64_t offset, struct slice part)
             memcpy(value, now.data, now.len);
         if (part.len != 0)
             memcpy(value + offset, part.data, part.len);
-        kv_string_put(r, slice_of(value, (size_t)MAX_OF(end, old)), r->e == NULL ? 0 : entry_expire_at(r->e));
+        put_value(r, slice_of(value, (size_t)MAX_OF(end, old)), r->e == NULL ? 0 : entry_expire_at(r->e));
         r->e->flags |= patches ? ENTRY_PATCHED : 0;
     } else {
         struct blob *b = make_blob(r, (size_t)MAX_OF(end, old));

@@ -195,6 +195,7 @@ static int begin_anew(struct partition *p, bool damaged) NO_THREAD_SAFETY_ANALYS
         ASTOREX(&p->snapshot_start, -1);
         ASTOREX(&p->snapshot_data, 0);
         ASTOREX(&p->snapshot_bytes, 0);
+        ASTOREX(&p->superseded_end, 0);
         ASTORE(&p->stale_from, shown); /* nobody reads less than was shown before */
         ASTORE(&p->replay_end, 0);
         cache_on_loaded(p, 0);

@@ -230,7 +230,7 @@ static void apply_option(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
     if (partition_may(p, TO_MAINTAIN)) {
         if (!keys_are_reserved(p))
             cache_reconcile(p);
-        else if (is_wanted(p->ps) && !ALOADX(&c->on))
+        else if (is_wanted(p->ps) && !ALOADX(&c->on) && p->internal_kv == NULL)
             report_failure(p, switch_on(p));
     }
     partition_unlock(p);

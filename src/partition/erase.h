@@ -4,8 +4,8 @@
 
 struct partitions;
 
-/* Has snapshots replace all that is in the main logs now, including what is kept for lagging replicas. Returns
- * at once. Any thread. */
+/* Has snapshots replace the main logs up to the last change that superseded data (kv/superseded.h), including
+ * what is kept for lagging replicas. Other partitions are not rewritten. Returns at once. Any thread. */
 void partitions_erase_deleted(struct partitions *ps);
 
 #endif

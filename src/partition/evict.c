@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "partition/key_count.h"
 #include "partition/memory_accounting.h"
 #include "partition/private.h"
 #include "partition/purpose.h"

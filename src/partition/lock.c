@@ -20,6 +20,7 @@
 #include "io/blocking.h"
 #include "io/conn.h"
 #include "partition/private.h"
+#include "partition/suspend_with_locked_keys.h"
 
 #define SPIN_NS 5000
 #define SPANNING_SPINS 512
@@ -213,6 +214,8 @@ void partition_park_opening(struct partition_guard *g, struct partition_park *pa
 
 int partition_park_reserved(struct partition *p, struct partition_park *park)
 {
+    if (reservation_admits(p))
+        return 0;
     if (park != NULL)
         park_add(&p->reserved_parking, park);
     partition_unlock(p);
@@ -281,7 +284,7 @@ struct kv *partition_peek(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
 {
     if (__atomic_load_n(&p->state, __ATOMIC_ACQUIRE) != PARTITION_OPEN || ALOADX(&p->role) != PARTITION_LEADER || !futex_lock_try(&p->lock))
         return NULL;
-    return p->kv;
+    return partition_internal_kv(p); /* a slow command may be changing the other databases */
 }
 
 void partition_unpeek(struct partition *p)

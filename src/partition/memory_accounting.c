@@ -7,6 +7,7 @@
 #include "base/engine_budget.h"
 #include "base/mem.h"
 #include "kv/observer.h"
+#include "partition/key_count.h"
 #include "partition/private.h"
 
 #define UNREPORTED_MAX (UINT64_C(512) << 10) /* of all partitions together */

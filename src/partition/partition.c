@@ -1,4 +1,5 @@
 /* Making, entering and leaving partitions; see partition.h, lock.c for the lock, set.c for several at once. */
+#include "kv/superseded.h"
 #include "partition/partition.h"
 
 #include <stdio.h>
@@ -415,13 +416,13 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->mark = log_commit_mark();
     g->wrote = g->background = g->in_set = g->stale = g->unknown = false;
     g->keys_reserved = keys_are_reserved(p);
-    g->followed = ALOAD(&p->ps->followers) != 0 && !g->keys_reserved;
+    g->followed = ALOAD(&p->ps->followers) != 0 && (!g->keys_reserved || db != PARTITION_NO_KEYS);
     g->propagated = 0;
     g->propagation = NULL;
     g->set_at = 0;
     batch_begin(builder, now);
     g->fx = (struct effects){builder, now, false};
-    g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db == PARTITION_NO_KEYS ? KV_DB_INTERNAL : db, .now_ms = keys_now, .rand = thread_rand()};
+    g->kv = (struct kv_ctx){.kv = partition_internal_kv(p), .fx = &g->fx, .db = db == PARTITION_NO_KEYS ? KV_DB_INTERNAL : db, .now_ms = keys_now, .rand = thread_rand()};
     g->fx.snapshot_running = kv_ctx_ready(&g->kv);
     if (GM_UNLIKELY(ALOAD(&p->ps->tapper) != NULL) && !g->keys_reserved)
         ALOADX(&p->ps->tapper)->on_enter(ALOADX(&p->ps->tapper), g);
@@ -559,10 +560,24 @@ static void note_other_dbs(struct partition *p)
         ASTOREX(&p->other_dbs[i], bits[i]);
 }
 
+static void note_superseded(struct partition *p)
+{
+    uint64_t superseded = kv_superseded(p->kv);
+
+    if (superseded == p->superseded_seen)
+        return;
+    ASTOREX(&p->superseded_end, MAX_OF(ALOADX(&p->superseded_end), partition_applied(p)));
+    if (!keys_are_reserved(p)) /* otherwise some changes may not be in the log yet */
+        p->superseded_seen = superseded;
+}
+
 void partition_note_counts(struct partition *p)
 {
     struct kv_stats s;
 
+    if (GM_UNLIKELY(p->internal_kv != NULL)) /* reservation_end catches up */
+        return;
+    note_superseded(p);
     kv_stats_counts(p->kv, &s);
     ASTOREX(&p->keys, s.keys);
     ASTORE(&p->db0_keys, kv_db_size(p->kv, 0));

@@ -21,7 +21,7 @@ static uint64_t wanted_version(const struct partition *p)
 
 static uint64_t logged_version(struct partition *p)
 {
-    struct kv_ctx kv = kv_peek_ctx(p->kv, KV_DB_INTERNAL);
+    struct kv_ctx kv = kv_peek_ctx(partition_internal_kv(p), KV_DB_INTERNAL);
     struct slice value;
 
     return kv_string_get(&kv, MARKER_KEY, &value) == 0 && value.len == 8 ? be64_get(value.data) : 0;

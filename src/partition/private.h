@@ -111,6 +111,9 @@ struct partition {
     uint32_t reservation_waiters;   /* atomic: those threads */
     bool maintenance_missed;        /* atomic: see maintenance_enter */
     struct parking reserved_parking; /* commands that wait for the keys */
+    /* While the reserving command runs without the lock, one of the next two is set (kv/isolation.h). */
+    struct kv_isolation *isolation;  /* under the lock, owned */
+    struct kv *internal_kv;          /* under the lock, owned: nobody but that command may use `kv` */
 
     int error;                  /* atomic */
     struct mutex replica_mutex; /* a follower's appends and what cuts its main log; behind `lock`, a leaf */
@@ -128,6 +131,8 @@ struct partition {
     uint64_t snapshot_retry_us; /* atomic: maintenance starts none before */
     int64_t snapshot_stood; /* atomic: the high watermark that the last walk waited behind in vain; -1 */
     int64_t erase_below;        /* atomic: a segment boundary below which the main log must go (erase.h) */
+    int64_t superseded_end;     /* atomic: no record from here on supersedes data (kv/superseded.h) */
+    uint64_t superseded_seen;   /* under the lock: the kv_superseded that this covers */
     bool snapshot_asked;        /* atomic: maintenance did, and it is not done */
     uint64_t keys;              /* atomic: as last seen under the lock */
     uint64_t other_dbs[KV_DATABASES / 64]; /* atomic: a bit for each other database that has keys */
@@ -272,8 +277,14 @@ void parking_init(struct parking *k, struct partitions *ps, struct partition *p)
 void wakers_init(struct partitions *ps);
 /* 0, or ERR_PARKED / ERR_BUSY after the wait of P2. */
 int partition_lock_slow(struct partition *p, struct partition_park *park);
-/* Under the lock, which it releases: ERR_PARKED until the keys are no longer reserved, or ERR_BUSY. */
+/* Under the lock. Returns 0 and keeps it if the caller needs none of the reserved keys. Otherwise releases it:
+ * ERR_PARKED until the keys are no longer reserved, or ERR_BUSY. */
 int partition_park_reserved(struct partition *p, struct partition_park *park);
+/* The keyspace for callers that need only KV_DB_INTERNAL. Under the lock. */
+static inline struct kv *partition_internal_kv(const struct partition *p)
+{
+    return GM_UNLIKELY(p->internal_kv != NULL) ? p->internal_kv : p->kv;
+}
 static inline bool keys_are_reserved(const struct partition *p)
 {
     return (p->pauses & pauses_blocking(KEYS_INTERNAL)) != 0;
@@ -409,7 +420,6 @@ void batch_put_key_effects(const struct batch_builder *b, struct buf *out);
 void partition_note_memory(struct partition *p); /* under the lock */
 void partition_release_memory(struct partition *p);
 uint32_t partition_databases_end(const struct partition *p); /* no database from here on has been used */
-struct kv_db_usage partition_database_usage(const struct partition *p, uint32_t db);
 
 /* replica_lag_throttle.c */
 void partition_flow_next_window(struct partition *p); /* under the lock */

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/snapshot.h"
+#include "kv/superseded.h"
 #include "partition/private.h"
 
 #define WINDOW (1u << 20)
@@ -218,6 +219,9 @@ int partition_load_snapshot(struct partition *p, int64_t *ret_from, int64_t *ret
         ASTOREX(&p->snapshot_bytes, partition_log_behind(p, *ret_from));
         err = kv_snapshot_end(dir, *ret_from, ret_whole);
     }
+    /* Replay cannot tell what the log before the snapshot holds, or what was deleted during its walk. */
+    ASTOREX(&p->superseded_end, *ret_whole);
+    p->superseded_seen = kv_superseded(p->kv);
     ASTOREX(&p->snapshot_data, loaded.entry_bytes);
     partition_count_snapshot_files(p);
     mem_free(dir);

@@ -158,9 +158,11 @@ int partition_leave_set(struct partitions *ps, struct partition_guard *guards, u
         struct partition *p = guards[i].p;
 
         CHECK(guards[i].in_set && guards[i].set_at == i);
-        if (GM_UNLIKELY(guards[i].kv.met)) /* in a cluster a reader makes no write over several partitions */
-            partition_expire_met(&guards[i], !ps->o.clustered);
-        kv_blocked_serve(&guards[i].kv);
+        if (GM_LIKELY(!guards[i].keys_reserved)) {
+            if (GM_UNLIKELY(guards[i].kv.met)) /* in a cluster a reader makes no write over several partitions */
+                partition_expire_met(&guards[i], !ps->o.clustered);
+            kv_blocked_serve(&guards[i].kv);
+        }
         if (p->queues_stirred)
             queue_table_flush(p->queues.table, NULL);
         if (GM_UNLIKELY(ALOADX(&ps->tapper) != NULL))

@@ -13,7 +13,7 @@
  *   budget     The keys' disk budget is exhausted, and a 32nd of a snapshot's data was deleted.
  *   replicas   A lagging replica has a full disk, and a snapshot would halve what it must copy.
  *              No log is retained.
- *   erasure    log.erase_interval has passed, and the log is not empty (erase.h).
+ *   erasure    log.erase_interval has passed, and the files hold superseded data (erase.h).
  *
  * Free space is capped by the keys' disk budget. Logs are measured from their snapshot's offset, because the
  * active segment also holds earlier records. */
@@ -69,10 +69,14 @@ static uint64_t grown(const struct partition *p)
 uint64_t
 partition_data_bytes(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition_unlock releases the lock */
 {
+    const struct kv_memory *seen = &p->memory.now;
     struct kv_stats s;
 
     partition_lock_no_keys(p);
-    kv_stats(p->kv, &s);
+    if (p->internal_kv == NULL)
+        kv_stats(p->kv, &s);
+    else
+        s.entry_bytes = ALOADX(&seen->keys) + ALOADX(&seen->outbox) + ALOADX(&seen->internal);
     partition_unlock(p);
     return s.entry_bytes;
 }

@@ -216,13 +216,36 @@ static int64_t seal_now(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partit
     return base;
 }
 
+/* The first segment boundary at or above `offset`; seals the active segment if there is none. */
+static int64_t boundary_from(struct partition *p, int64_t offset)
+{
+    size_t n = log_segments(p->main, NULL, 0);
+    struct log_segment_info *segs = mem_calloc(n + 1, sizeof(segs[0]));
+    int64_t base = 0;
+
+    for (n = MIN_OF(n, log_segments(p->main, segs, n)); n > 0 && segs[n - 1].base >= offset; n--)
+        base = segs[n - 1].base;
+    mem_free(segs);
+    return base != 0 ? base : seal_now(p);
+}
+
+/* The log starts at or below the snapshot, so once it starts at superseded_end, no file has superseded data. */
+static int64_t erasure_boundary(struct partition *p)
+{
+    int64_t end = ALOADX(&p->superseded_end);
+
+    if (partition_role(p) == PARTITION_NONE || partition_state(p) != PARTITION_OPEN || end <= log_start(p->main))
+        return 0;
+    return boundary_from(p, end);
+}
+
 /* snapshot_triggers.c does the rest. */
 static void begin_erasing(void *arg, int err)
 {
     struct partitions *ps = arg;
 
     for (uint32_t i = 0; err == 0 && i < ps->count && !ALOAD(&ps->stopping); i++)
-        ASTOREX(&ps->all[i].erase_below, partition_role(&ps->all[i]) == PARTITION_NONE ? 0 : seal_now(&ps->all[i]));
+        ASTOREX(&ps->all[i].erase_below, erasure_boundary(&ps->all[i]));
 }
 
 void partitions_erase_deleted(struct partitions *ps)

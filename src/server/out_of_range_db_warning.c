@@ -5,17 +5,15 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "config/change.h"
+#include "partition/key_count.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"
 #include "server/internal.h"
 
 static void add_partition(const struct resp_front *f, struct partition *p, struct hidden_databases *hidden)
 {
-    struct partition_guard g;
-
-    partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    for (uint32_t db = 0; db < KV_DATABASES; db = kv_db_next(partition_kv(p), db)) {
-        uint64_t keys = kv_db_size(partition_kv(p), db);
+    for (uint32_t db = 0; db < KV_DATABASES; db++) {
+        uint64_t keys = partition_database_usage(p, db).keys;
         uint32_t index = database_index(f, db);
 
         if (keys != 0 && index >= databases_limit(f)) {
@@ -23,7 +21,6 @@ static void add_partition(const struct resp_front *f, struct partition *p, struc
             hidden->needed = MAX_OF(hidden->needed, index + 1);
         }
     }
-    (void)partition_leave(&g); /* nothing was written */
 }
 
 struct hidden_databases hidden_databases_find(struct server *s)

@@ -8,6 +8,8 @@
  *   o be32 p, topic      an offset: be64 topic id | be64 offset | be32 leader epoch | be64 commit time |
  *                        metadata
  *
+ * kv/superseded.c depends on the prefix, the offsets' tag and the position of their metadata.
+ *
  * Offsets name the topic id as well: those of a topic deleted and made anew do not count. Under the
  * partition's lock; ctx->db is KV_DB_INTERNAL. */
 #ifndef GM_STREAM_GROUP_STORE_H

@@ -42,7 +42,8 @@ static void try_path(struct slice input, struct doc_value *root)
         (void)doc_matches_order_for_edit(&m, input.len % 2 == 0);
         for (uint32_t i = 0; i < m.count; i++)
             doc_edit_write(&edits, DOC_PUT, &m, doc_match(&m, i), NULL, &(struct doc_value){0});
-        CHECK(doc_apply_edits(root, buf_slice(&edits), &bytes) == 0 && bytes == doc_bytes(root));
+        CHECK(doc_apply_edits(root, buf_slice(&edits), &bytes, &(uint64_t){0}) == 0 &&
+              bytes == doc_bytes(root));
     }
     buf_fini(&edits);
     doc_matches_fini(&m);

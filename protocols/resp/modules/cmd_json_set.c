@@ -131,7 +131,7 @@ static bool apply_to_copy(struct json_request *q, struct kv_json *copy)
         copy->root = doc_clone(root);
         q->document = copy;
     }
-    CHECK(doc_apply_edits(&copy->root, buf_slice(&q->change.edits), &copy->bytes) == 0);
+    CHECK(doc_apply_edits(&copy->root, buf_slice(&q->change.edits), &copy->bytes, &(uint64_t){0}) == 0);
     return true;
 }
 

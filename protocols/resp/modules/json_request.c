@@ -1,8 +1,8 @@
 #include "protocols/resp/modules/json_request.h"
 
 #include "protocols/resp/keyspace_events.h"
-#include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/replication/propagate.h"
+#include "protocols/resp/slow_command.h"
 
 #define REPLY_TOO_LARGE "ERR the reply is larger than 512 MiB"
 #define CHANGE_TOO_LARGE "ERR the command is larger than the limit for one write"
@@ -19,7 +19,7 @@ void json_run(struct exec *x, bool (*command)(struct json_request *q))
                              .output.max = KV_SIZE_MAX,
                              .log.max = KV_SIZE_MAX};
 
-    q.is_trial = offload_accepts(x);
+    q.is_trial = x->cmd->first > 0 && slow_command_may_defer(x);
     if (q.is_trial) {
         q.matches.steps = DOC_PATH_STEPS_MAX - TRIAL_STEPS_MAX;
         q.output.max = TRIAL_REPLY_BYTES_MAX;
@@ -57,9 +57,7 @@ static bool fail_or_offload(struct json_request *q, const char *exceeded)
 {
     if (!q->is_trial)
         return json_fail(q, exceeded);
-    (void)restart_reply(q);
-    q->x->r.starved = false;
-    offload_start(q->x);
+    CHECK(slow_command_defers(q->x, SLOW_WORK));
     return false;
 }
 
@@ -230,7 +228,7 @@ bool json_plan_edit(struct json_request *q, enum doc_operation operation, const 
     if (c->growth > 0 && q->document->bytes + (uint64_t)c->growth > DOC_BYTES_MAX)
         return json_fail(q, JSON_TOO_LARGE);
     doc_edit_write(&c->edits, operation, &q->matches, at, last, argument);
-    if (q->is_trial && c->edits.len >= OFFLOAD_BYTES)
+    if (q->is_trial && c->edits.len >= SLOW_WORK)
         return fail_or_offload(q, CHANGE_TOO_LARGE);
     return check_limit(q, doc_meter_add(&q->log, c->edits.len - before), CHANGE_TOO_LARGE);
 }

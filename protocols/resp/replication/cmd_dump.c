@@ -2,7 +2,6 @@
 #include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/modules/modules.h"
 #include "protocols/resp/replication/rdb_serialize.h"
 #include "protocols/resp/exec.h"
@@ -42,10 +41,6 @@ void cmd_dump(struct exec *x)
         return;
     }
     CHECK(kv_key_bytes(kv, x->argv[1], &bytes) == 0);
-    if (GM_UNLIKELY(bytes >= OFFLOAD_BYTES) && offload_accepts(x)) {
-        offload_start(x);
-        return;
-    }
     /* A document is first printed as text, with escapes. */
     if (budget_must_claim(bytes) && !budget_claim((type == KV_JSON ? 4 : 1) * bytes))
         reply_err(&x->r, ERR_NOMEM);

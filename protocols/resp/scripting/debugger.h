@@ -32,6 +32,7 @@ bool debugger_kill(struct conn *c, struct slice user, const uint64_t *ids, uint3
 
 /* The remaining functions require a script that is being debugged. */
 bool debugger_is_forked(const struct debugger *d);
+bool debugger_is_child_process(void);
 /* The hook raises an error at every line now. */
 bool debugger_is_raising(const struct debugger *d);
 /* Returns true if it wrote a reply for the script's command, which then must not run. */

@@ -58,6 +58,13 @@ static void isolate(int client, int to_parent, pid_t parent)
         _exit(EXIT_FAILURE);
 }
 
+static bool is_child_process;
+
+bool debugger_is_child_process(void)
+{
+    return is_child_process;
+}
+
 /* Disables monitoring and notifications, so that the child does not take their locks. */
 static void disable_notify(struct resp_front *f)
 {
@@ -210,6 +217,7 @@ bool debugger_fork(struct exec *x)
     child->pid = fork();
     if (child->pid == 0) {
         isolate(conn_fd(x->s->c), to_parent, parent);
+        is_child_process = true;
         disable_notify(f);
         end_when_stuck();
         return true;

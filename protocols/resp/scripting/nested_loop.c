@@ -117,6 +117,58 @@ void nested_loop_serve(struct exec *x, unsigned wait_ms)
     refresh_acl(x->s);
 }
 
+struct unlocked_call {
+    struct bg_job job;
+    struct reservation *keys; /* borrowed */
+    void (*fn)(void *arg);
+    void *arg;
+    struct rand rand; /* the guards' own belongs to the worker */
+    bool is_done;
+};
+
+static void run_unlocked(struct bg_job *job)
+{
+    struct unlocked_call *c = CONTAINER_OF(job, struct unlocked_call, job);
+    struct reservation *keys = c->keys;
+    struct rand *workers_rand = keys->guards[0].kv.rand;
+
+    for (uint32_t i = 0; i < keys->count; i++)
+        keys->guards[i].kv.rand = &c->rand;
+    reservation_run_unlocked(keys, keys->guards, keys->count, NULL, 0);
+    c->fn(c->arg);
+    reservation_finish_unlocked(keys);
+    reservation_suspend(keys, keys->guards, keys->count);
+    for (uint32_t i = 0; i < keys->count; i++)
+        keys->guards[i].kv.rand = workers_rand;
+}
+
+static void note_done(struct bg_job *job)
+{
+    CONTAINER_OF(job, struct unlocked_call, job)->is_done = true;
+}
+
+void nested_loop_run_unlocked(struct exec *x, void (*fn)(void *arg), void *arg)
+{
+    struct resp_worker *w = x->w;
+    struct unlocked_call c = {
+        .job = {.run = run_unlocked, .done = note_done, .reply_to = w->worker}, .fn = fn, .arg = arg};
+    struct exec without_guards = {.s = x->s, .w = w};
+    bool is_outermost = w->nested_loop == NULL;
+
+    if (is_outermost)
+        nested_loop_begin(x);
+    c.keys = &w->nested_loop->keys;
+    rand_seed(&c.rand, rand_u64(&w->rand));
+    reservation_suspend(c.keys, x->guards, x->guards_count);
+    bg_submit(w->front->o.workers, BG_FREE, &c.job);
+    while (!c.is_done)
+        nested_loop_serve(&without_guards, 1);
+    if (is_outermost)
+        nested_loop_end(x);
+    else
+        nested_loop_lock(x);
+}
+
 void nested_loop_sleep(struct exec *x, uint64_t us)
 {
     struct resp_front *f = x->w->front;

@@ -1,5 +1,5 @@
 /* Runs the worker's event loop (worker_serve_others) from inside a long command that cannot be suspended: a
- * script or DEBUG SLEEP.
+ * script, DEBUG SLEEP, or a slow command that runs in place (slow_command.h).
  *
  * The nested loop serves clients of other protocols. RESP commands on that worker wait, because they need
  * state that the long command is using. Once a script is busy (busy_script.h), the whole node reads RESP commands
@@ -17,6 +17,10 @@ void nested_loop_serve(struct exec *x, unsigned wait_ms);
 void nested_loop_lock(struct exec *x);
 int nested_loop_leave(struct exec *x); /* as exec_leave */
 void nested_loop_end(struct exec *x);
+
+/* Calls fn on a background thread that may use the keyspaces of x's guards, but holds no lock. Runs the loop
+ * until it has returned. It may be called within a nested loop of the same session. */
+void nested_loop_run_unlocked(struct exec *x, void (*fn)(void *arg), void *arg);
 
 /* DEBUG SLEEP outside of scripts: commands of the whole node wait meanwhile. */
 void nested_loop_sleep(struct exec *x, uint64_t us);

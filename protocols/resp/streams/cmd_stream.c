@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/streams/stream_args_replies.h"
 #include "protocols/resp/streams/topic_key.h"
 
@@ -206,6 +207,11 @@ void cmd_xtrim(struct exec *x)
         topic_key_trim(x, &o.add.trim);
         return;
     }
+    /* Only with KEEPREF are entries removed block by block. */
+    if (o.add.trim.refs != KV_REFS_KEEP &&
+        stream_defers_range(x, x->argv[1], KV_STREAM_ID_MIN, KV_STREAM_ID_MAX,
+                            o.add.trim.limit != 0 ? o.add.trim.limit : UINT64_MAX))
+        return;
     err = kv_stream_trim(kv, x->argv[1], &o.add.trim, &n);
     reply_removed(x, kv, err, n, "xtrim");
 }
@@ -262,6 +268,8 @@ static void range(struct exec *x, bool back)
         count = MAX_OF(count, 0);
     }
     if (topic_key_used(x) && !topic_key_for_range(x, x->argv[1], from, to, (uint64_t)count, back))
+        return;
+    if (stream_defers_range(x, x->argv[1], from, to, (uint64_t)count))
         return;
     at = reply_deferred_begin(&x->r);
     err = kv_stream_range(kv, x->argv[1], from, to, (uint64_t)count, back, reply_stream_entry, &x->r, &n);

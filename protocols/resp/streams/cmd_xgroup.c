@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/streams/stream_args_replies.h"
 
 /* In XGROUP, argv[2] is the key and argv[3] the group. */
@@ -109,11 +110,23 @@ void cmd_xgroup_setid(struct exec *x)
     reply_ok(&x->r);
 }
 
+/* Pending entries are freed one by one. */
+static bool defers_removal(struct exec *x, struct kv_ctx *kv)
+{
+    struct kv_group_info group;
+
+    return kv_group_info(kv, x->argv[2], x->argv[3], &group) == 0 &&
+           slow_command_defers(x, group.pending * WORK_PER_VISIT * 2);
+}
+
 void cmd_xgroup_destroy(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[2]);
-    int err = kv_group_del(kv, x->argv[2], x->argv[3]);
+    int err;
 
+    if (defers_removal(x, kv))
+        return;
+    err = kv_group_del(kv, x->argv[2], x->argv[3]);
     if (err == 0)
         notify(x->w->front, kv, NOTIFY_STREAM, "xgroup-destroy", x->argv[2]);
     if (err == 0 || (err == ERR_NOT_FOUND && kv_key_type(kv, x->argv[2]) != KV_NONE))
@@ -141,8 +154,11 @@ void cmd_xgroup_delconsumer(struct exec *x)
     struct kv_ctx *kv = exec_kv(x, x->argv[2]);
     uint64_t pending;
     bool was;
-    int err = kv_consumer_del(kv, x->argv[2], x->argv[3], x->argv[4], &was, &pending);
+    int err;
 
+    if (defers_removal(x, kv))
+        return;
+    err = kv_consumer_del(kv, x->argv[2], x->argv[3], x->argv[4], &was, &pending);
     if (err != 0) {
         reply_missing(x, kv, err);
         return;

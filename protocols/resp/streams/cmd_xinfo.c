@@ -1,6 +1,7 @@
 /* XINFO STREAM, GROUPS and CONSUMERS: https://redis.io/commands/?group=stream&name=xinfo */
 #include "base/err.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/streams/stream_args_replies.h"
 #include "protocols/resp/streams/topic_key.h"
 
@@ -147,6 +148,9 @@ void cmd_xinfo_stream(struct exec *x)
     if (!is_stream(x, kv, &i) || !parse_full(x, &count))
         return;
     f.count = count != 0 ? (uint64_t)count : UINT64_MAX;
+    if (slow_command_defers_elements(x, x->argv[2],
+                                     MIN_OF(f.count, i.length) * (1 + i.groups) * (x->argc != 3)))
+        return;
     if (topic_key_used(x) && !(x->argc == 3 ? topic_key_for_ends(x, x->argv[2])
                                             : topic_key_for_range(x, x->argv[2], KV_STREAM_ID_MIN,
                                                                   KV_STREAM_ID_MAX, f.count, false)))

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/slow_command.h"
 #include "protocols/resp/streams/stream_args_replies.h"
 #include "protocols/resp/streams/topic_key.h"
 
@@ -106,6 +107,9 @@ void cmd_xpending(struct exec *x)
     if (x->argc != 3 && !parse_query(x, &q))
         return;
     err = kv_group_info(kv, x->argv[1], x->argv[2], &g);
+    if (err == 0 && q.count > 0 &&
+        slow_command_defers_elements(x, x->argv[1], MIN_OF((uint64_t)q.count, g.pending)))
+        return;
     if (err == ERR_NOT_FOUND) {
         reply_no_group(&x->r, x->argv[1], x->argv[2], "");
     } else if (err != 0) {
@@ -277,6 +281,7 @@ void cmd_xautoclaim(struct exec *x)
         }
     }
     if (!has_group(x, kv) || kv_group_info(kv, x->argv[1], c.group, &group) != 0 ||
+        slow_command_defers_elements(x, x->argv[1], MIN_OF((uint64_t)count, group.pending)) ||
         !may_claim(x, kv, MIN_OF((uint64_t)count, group.pending), c.just_ids))
         return;
     if (topic_key_used(x) && !topic_key_for_claim_any(x, x->argv[1], &c, from, (uint64_t)count))

@@ -545,6 +545,17 @@ static bool load_topic_entries(struct exec *x, const struct reading *g)
     return true;
 }
 
+/* A deferred read has entries to return, so it does not block. */
+static bool defers(struct exec *x, const struct reading *g, const struct source *s)
+{
+    struct kv_group_info group = {.last_id = s->after};
+
+    if (g->group.data != NULL && !s->again &&
+        kv_group_info(exec_kv(x, s->key), s->key, g->group, &group) != 0)
+        return false;
+    return stream_defers_range(x, s->key, group.last_id, KV_STREAM_ID_MAX, g->count);
+}
+
 static void read_or_wait(struct exec *x, const struct options *o, struct reading *g)
 {
     struct output out = {.g = g, .r = &x->r, .start = x->r.out->len};
@@ -553,6 +564,9 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
 
     if (topic_key_used(x) && !load_topic_entries(x, g))
         return;
+    for (uint32_t i = 0; i < g->n && g->count >= STREAM_DEFER_COUNT_MIN; i++)
+        if (defers(x, g, &g->from[i]))
+            return;
     for (uint32_t i = 0; i < g->n && g->group.data != NULL; i++)
         if (!has_memory(x, g, &g->from[i]))
             return;

@@ -6,7 +6,9 @@
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/isolation.h"
 #include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/slow_command.h"
 
 /* Like strtoull, but rejects a leading minus sign (string2ull in Redis' util.c). */
 static bool parse_number(const char *text, uint64_t *ret)
@@ -152,4 +154,26 @@ void stream_notify_consumer(struct resp_front *f, struct kv_ctx *kv, struct slic
 {
     if (made)
         notify(f, kv, NOTIFY_STREAM, "xgroup-createconsumer", key);
+}
+
+static void skip_entry(struct kv_stream_entry *e, void *arg)
+{
+    (void)e;
+    (void)arg;
+}
+
+/* Entries have no rank, so the beginning of the range is counted. */
+bool stream_defers_range(struct exec *x, struct slice key, struct kv_stream_id from, struct kv_stream_id to,
+                         uint64_t count)
+{
+    enum { PROBE_MAX = SLOW_WORK / (2 * WORK_PER_VISIT) };
+    struct kv_ctx *kv = exec_kv(x, key);
+    uint64_t n = 0;
+
+    if (count < STREAM_DEFER_COUNT_MIN || kv_value_size(kv, key).elements < STREAM_DEFER_COUNT_MIN ||
+        !slow_command_may_defer(x))
+        return false;
+    return kv_stream_range(kv, key, from, to, MIN_OF(count, (uint64_t)PROBE_MAX), false, skip_entry, NULL,
+                           &n) == 0 &&
+           slow_command_defers_elements(x, key, n);
 }

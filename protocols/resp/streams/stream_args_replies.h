@@ -33,4 +33,9 @@ void reply_no_group(struct reply *r, struct slice key, struct slice group, const
 /* Publishes the keyspace event for a new consumer if `made` is true. */
 void stream_notify_consumer(struct resp_front *f, struct kv_ctx *kv, struct slice key, bool made);
 
+enum { STREAM_DEFER_COUNT_MIN = 1024 };
+/* As slow_command_defers, for reading up to `count` entries of a range. */
+bool stream_defers_range(struct exec *x, struct slice key, struct kv_stream_id from, struct kv_stream_id to,
+                         uint64_t count);
+
 #endif

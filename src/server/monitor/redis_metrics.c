@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "metrics/metrics.h"
 #include "metrics/prometheus_format.h"
+#include "partition/key_count.h"
 #include "protocols/resp/admin/metrics_counters.h"
 #include "protocols/resp/admin/maxmemory.h"
 #include "server/monitor/monitor.h"
@@ -143,14 +144,10 @@ enum { KEYS, EXPIRING, COLUMNS };
 
 static void count_keys(struct partition *p, int64_t counts[KV_DATABASES][COLUMNS])
 {
-    struct partition_guard g;
-
-    partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    for (uint32_t db = 0; db < KV_DATABASES; db = kv_db_next(partition_kv(p), db)) {
-        counts[db][KEYS] += (int64_t)kv_db_size(partition_kv(p), db);
-        counts[db][EXPIRING] += (int64_t)kv_db_expires(partition_kv(p), db);
+    for (uint32_t db = 0; db < KV_DATABASES; db++) {
+        counts[db][KEYS] += (int64_t)partition_database_usage(p, db).keys;
+        counts[db][EXPIRING] += (int64_t)partition_database_usage(p, db).expires;
     }
-    (void)partition_leave(&g); /* nothing was written */
 }
 
 void monitor_collect_redis(struct server *s, struct monitor_result *f)

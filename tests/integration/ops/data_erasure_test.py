@@ -4,19 +4,21 @@ import contextlib
 import gzip
 import itertools
 import os
+import re
 import site
 import tarfile
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_methods import delete_queue, into, publish_confirmed
+from console_fixtures import commit
 from kafka_admin import delete_topic
 from kafka_flexible import heartbeat, list_groups
 from kafka_records import create, keyed, parse
-from kafka_txn import Brokers, ask
+from kafka_txn import Brokers, Producer, ask
 from local_cluster import Cluster, healthy
 from node import Node, eventually
-from routed_clients import RoutedRedis
+from routed_clients import RoutedKafka, RoutedRedis
 from runner import TOP, run_tests, test
 from wire import Amqp
 
@@ -176,6 +178,58 @@ def data_deleted_before_a_restart_is_erased_without_clients():
         await_erasure([node.start()])
         node.restart()
         advance(scenarios)
+
+
+def snapshots(node):
+    return re.findall(r'msg="?snapshot"? partition=(\d+)', node.log())
+
+
+@test
+def additions_and_bookkeeping_rewrite_no_keys():
+    """The key a is in partition 1, and b in 0. The snapshot after a deletion shows that a pass has run."""
+    with Node(SMALL, CLEANER, "--log.erase_interval=200ms").start() as node:
+        redis, kafka, producer = node.resp(), node.kafka(), Producer(Brokers([node.ports["kafka"]]), "txn")
+        create(kafka, "t", {})
+        producer.init()
+        for i in range(2):
+            for command in (f"SET {{b}}{i} v EX 999", "RPUSH {b}l v", "XADD {b}x * f v", f"HSET {{b}}h {i} v"):
+                redis.call(*command.split())
+            for group in range(8):
+                commit(kafka, f"group{group}", "t", {0: i})
+                producer.send_offset(f"group{group}", "t", i)
+            producer.end(True)
+            redis.pipeline([("SET", "a", SECRET), ("DEL", "a")])
+            eventually(lambda i=i: snapshots(node).count("1") > i)
+        assert set(snapshots(node)) == {"1"}
+
+
+@test("slow")
+def replaced_offset_metadata_is_erased():
+    with Cluster(3, SMALL, CLEANER, ERASER) as cluster:
+        healthy(cluster)
+        kafka = RoutedKafka(cluster.members)
+        kafka.create_topic("t", 1)
+        assert kafka.commit("g", "t", [0], 1, SECRET.decode()) == 0
+        await_copies(cluster.members)
+        assert kafka.commit("g", "t", [0], 2) == 0
+        await_erasure(cluster.members)
+
+
+@test("slow", "faults")
+def the_log_behind_a_snapshot_is_erased_after_a_restart():
+    with Cluster(3, SMALL, CLEANER, "--kv.snapshot_keep_bytes=16MiB", "--log.erase_interval=0") as cluster:
+        healthy(cluster)
+        redis = RoutedRedis(cluster.members)
+        redis.call("SET", "k", SECRET)
+        redis.call("DEL", "k")
+        await_copies(cluster.members)
+        redis.on_each_node("SAVE")
+        for node in cluster.members:
+            node.kill()
+            assert files_with(SECRET, [node])
+            node.args[node.args.index("--log.erase_interval=0")] = ERASER
+        cluster.form()
+        await_erasure(cluster.members)
 
 
 @test("slow", cases={"a_new_cluster_erases_by_default": (False,), "an_upgraded_one_too": (True,)})
