@@ -30,7 +30,7 @@ def publish_confirmed(c, source, messages):
     frames = (
         c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\0")
         + c.frame(2, 1, struct.pack(">HHQH", 60, 0, len(body), 0x3000) + longstr(headers) + b"\2")
-        + c.frame(3, 1, body)
+        + b"".join(c.frame(3, 1, body[at : at + 65536]) for at in range(0, max(len(body), 1), 65536))
         for key, body, headers in messages
     )
     c.send(b"".join(frames))

@@ -77,6 +77,7 @@ class RedisCommand:
         strings = re.findall(r'"((?:[^"\\]|\\.)*)"', row[1])
         self.words = ([row[1].split(", ")[1].replace("JSON_", "JSON.")] if row[0] else []) + [strings[0].upper()]
         self.name, self.group, self.writes = " ".join(self.words), strings[2], "CMD_WRITE" in row[1]
+        self.row = row[1]
         self.syntax = parse_syntax(iter(re.findall(r"[][<>|]|[^][<>| ]+", strings[-2])))
         self.values = {**VALUES, "port": str(port), "cluster-bus-port": str(port)}
         if self.group == "stream":
@@ -133,6 +134,12 @@ class RedisCommand:
             yield f"{self.name} {parts}", self.encode(parts)
             if not self.writes and any(isinstance(p, tuple) and KEYS & set(p) for p in parts):
                 yield f"{self.name} {parts}, repeated", self.encode(parts, 3, further_keys="stored")
+
+    def on_many_keys(self, count):
+        """Requests that name the keys from 1000001 on, if the command takes several."""
+        for parts in self.forms():
+            takes_many = any(isinstance(p, tuple) and KEYS & set(p) for p in parts)
+            yield f"{self.name} {parts}", self.encode(parts, count * takes_many)
 
     def with_large_arguments(self, size):
         seen, text = set(), b'"' + b"x" * size + b'"'  # valid as JSON too
