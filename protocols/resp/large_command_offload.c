@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/memory_budget.h"
 #include "base/thread.h"
+#include "config/config.h"
 #include "partition/slot_split.h"
 #include "partition/standby.h"
 #include "partition/suspend_with_locked_keys.h"
@@ -202,6 +203,8 @@ static void run(struct bg_job *job)
         buf_clear(&a->out);
         reply_err(&a->x.r, ERR_NOMEM);
     }
+    for (uint32_t i = 0; i < a->n; i++) /* what it has read; an append raises it */
+        a->guards[i].end = log_end(a->guards[i].main);
     a->err = leave(a);
     budget_request_end();
     a->ns = clock_mono_ns() - a->began_ns;
@@ -210,6 +213,17 @@ static void run(struct bg_job *job)
 static void release(void *data)
 {
     mem_free(data);
+}
+
+/* The leadership may have ended since the command left, and other records may be committed at its offsets. The
+ * mark lets the commit detect that. */
+static void hold_for(struct offload *a, const struct partition_guard *g)
+{
+    log_commit_since(&a->w->hold->commit, g->mark);
+    if (cluster_on(a->w->front) && !g->stale && hold_level(a->w) >= CONFIG_ACK_QUORUM)
+        hold_add(a->w, g->main, g->end);
+    else
+        exec_hold_for(&a->x, g);
 }
 
 static void track_writes(struct offload *a)
@@ -224,7 +238,7 @@ static void track_writes(struct offload *a)
         if (cluster_on(a->w->front) && g->wrote)
             wait_note_write(a->s, partition_index(g->p), g->end);
         if (holds)
-            exec_hold_for(&a->x, g);
+            hold_for(a, g);
     }
 }
 

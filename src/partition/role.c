@@ -108,6 +108,9 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
 {
     enum partition_role from;
 
+    /* A reservation can delay this for long, and a deposed leader gets a new lease meanwhile (rule 20, leases). */
+    ASTORE(&p->steps_down, role < PARTITION_OPENING);
+    ASTORE(&p->reopens, role == PARTITION_OPENING);
     partition_lock_background(p);
     from = (enum partition_role)ALOADX(&p->role);
     CHECK(allowed[from][role]);
@@ -121,6 +124,8 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     ASTORE(&p->transit_until_us, from == PARTITION_PARKED && role == PARTITION_FOLLOWER ? clock_boot_us() + TRANSIT_US : 0);
     ASTORE(&p->outbox_starting, role == PARTITION_LEADER);
     ASTORE(&p->role, (uint32_t)role);
+    ASTORE(&p->steps_down, false);
+    ASTORE(&p->reopens, false);
     /* What waits in the main log is not known to be done. A leader that only opens its next epoch, as when a move drops a replica, cuts nothing: that is committed then. */
     if (from >= PARTITION_OPENING && role < PARTITION_OPENING)
         log_fail_commits(p->main, ERR_NOT_LEADER);
@@ -151,7 +156,7 @@ int partition_admit_slow(struct partition *p, struct partition_park *park)
     }
     switch (ALOAD(&p->role)) {
     case PARTITION_LEADER:
-        return partition_still_leased(p);
+        return ALOAD(&p->steps_down) ? ERR_NOT_LEADER : partition_still_leased(p);
     case PARTITION_PARKED:
         if (partition_still_leased(p) != 0)
             return ERR_NO_LEASE; /* nobody knows when the handover ends */

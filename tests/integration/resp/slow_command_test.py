@@ -284,12 +284,15 @@ def a_slow_command_is_atomic_across_a_failover():
                 others = [n for n in cluster.members if n is not leader]
                 eventually(lambda: any(n.resp().pipeline([("GET", "{k}beside")]) == [b"1"] for n in others), 60)
                 leader.resume()
-            with contextlib.suppress(RespError, ConnectionError, EOFError):
+                # With its new lease, the former leader must neither serve other keys nor acknowledge the command.
+                eventually(leader.is_ready, 60)
+                eventually(lambda: "MOVED" in str(leader.resp().pipeline([("GET", "{k}beside")])), 60)
+            with contextlib.suppress(ConnectionError, EOFError):
                 assert slow.reply() != N
             healthy(cluster)
-            assert eventually(lambda: [RoutedRedis(cluster.members).call("ZCARD", "{k}out")], retry="CLUSTERDOWN") == [
-                0
-            ]
+            redis = RoutedRedis(cluster.members)
+            eventually(lambda: redis.call("ZCARD", "{k}z") == N, retry="CLUSTERDOWN")
+            assert redis.call("EXISTS", "{k}out") == 0
 
 
 if __name__ == "__main__":
