@@ -30,7 +30,7 @@
 
 enum { CLASS_THREADS_MAX = 64, LOW_PRIORITY_THREADS = 4, FLOWS = 64 };
 enum priority { NORMAL, LOW, PRIORITIES };
-enum guarantee { SHARED, RESERVED };
+enum guarantee { SHARED, RESERVED, MANY };
 
 static const struct {
     enum priority priority;
@@ -106,7 +106,8 @@ struct bg *bg_new(struct workers *ws)
 
         q->priority = classes[i].priority;
         q->max = q->priority == LOW ? LOW_PRIORITY_THREADS : per_class;
-        q->guaranteed = classes[i].guarantee == RESERVED ? q->max : 1;
+        q->max *= classes[i].guarantee == MANY ? 4 : 1;
+        q->guaranteed = classes[i].guarantee == SHARED ? 1 : q->max;
         list_init(&q->turns);
         for (unsigned f = 0; f < FLOWS; f++)
             list_init(&q->flows[f].jobs);

@@ -160,7 +160,7 @@ void nested_loop_run_unlocked(struct exec *x, void (*fn)(void *arg), void *arg)
     c.keys = &w->nested_loop->keys;
     rand_seed(&c.rand, rand_u64(&w->rand));
     reservation_suspend(c.keys, x->guards, x->guards_count);
-    bg_submit(w->front->o.workers, BG_FREE, &c.job);
+    bg_submit(w->front->o.workers, BG_NESTED, &c.job);
     while (!c.is_done)
         nested_loop_serve(&without_guards, 1);
     if (is_outermost)
