@@ -22,10 +22,23 @@ uint64_t member_now_us(void)
 
 /* ---- the lease ------------------------------------------------------------------------------------------------------------- */
 
+/* Other nodes may have led while this one had no lease. Its roles follow the topology in the background, which a
+ * slow command or disk can delay, so the new lease must not cover the old epochs. */
+static void require_current_epochs(struct member *m)
+{
+    const struct topology *v = topology_view(m->o.topology);
+    const struct topo_partition *record;
+
+    for (uint32_t i = 0; (record = topo_partition_at(v, i)) != NULL; i++)
+        partitions_require_epoch(m->o.partitions, i, record->epoch);
+}
+
 static void set_lease(struct member *m, uint64_t until_us)
 {
     if (until_us <= m->lease_until_us)
         return;
+    if (m->lease_until_us <= clock_boot_us())
+        require_current_epochs(m);
     if (m->lease_ended)
         diag_info("this node reaches a majority of the cluster again", "controller=%u", topology_controller(m->o.topology));
     m->lease_until_us = until_us;

@@ -241,6 +241,8 @@ int partition_snapshot_create(struct partition *p, int64_t start, bool keep, int
 int partition_snapshot_install(struct partition *p, int64_t start, int fd);
 /* The node's lease: CLOCK_BOOTTIME in microseconds until which it may serve as leader; UINT64_MAX: for ever (a node alone). Any thread. */
 void partitions_set_lease(struct partitions *ps, uint64_t until_us);
+/* The partition refuses clients until its role has reached this epoch. Any thread. */
+void partitions_require_epoch(struct partitions *ps, uint32_t index, int32_t epoch);
 bool partitions_lease_ok(const struct partitions *ps);
 bool partitions_serve(const struct partitions *ps); /* the lease runs, and partitions_end_serving was not called */
 /* Rule 17, metadata: whether the node's view has every acknowledged change. If not, no interface may say that an

@@ -111,7 +111,7 @@ struct partition {
     uint32_t reservation_waiters;   /* atomic: those threads */
     bool maintenance_missed;        /* atomic: see maintenance_enter */
     struct parking reserved_parking; /* commands that wait for the keys */
-    bool steps_down, reopens;        /* atomic: such a role change is waiting for the keys */
+    int32_t required_epoch;          /* atomic: see partitions_require_epoch */
     /* While the reserving command runs without the lock, one of the next two is set (kv/isolation.h). */
     struct kv_isolation *isolation;  /* under the lock, owned */
     struct kv *internal_kv;          /* under the lock, owned: nobody but that command may use `kv` */

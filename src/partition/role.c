@@ -108,9 +108,6 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
 {
     enum partition_role from;
 
-    /* A reservation can delay this for long, and a deposed leader gets a new lease meanwhile (rule 20, leases). */
-    ASTORE(&p->steps_down, role < PARTITION_OPENING);
-    ASTORE(&p->reopens, role == PARTITION_OPENING);
     partition_lock_background(p);
     from = (enum partition_role)ALOADX(&p->role);
     CHECK(allowed[from][role]);
@@ -124,8 +121,6 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     ASTORE(&p->transit_until_us, from == PARTITION_PARKED && role == PARTITION_FOLLOWER ? clock_boot_us() + TRANSIT_US : 0);
     ASTORE(&p->outbox_starting, role == PARTITION_LEADER);
     ASTORE(&p->role, (uint32_t)role);
-    ASTORE(&p->steps_down, false);
-    ASTORE(&p->reopens, false);
     /* What waits in the main log is not known to be done. A leader that only opens its next epoch, as when a move drops a replica, cuts nothing: that is committed then. */
     if (from >= PARTITION_OPENING && role < PARTITION_OPENING)
         log_fail_commits(p->main, ERR_NOT_LEADER);
@@ -156,7 +151,9 @@ int partition_admit_slow(struct partition *p, struct partition_park *park)
     }
     switch (ALOAD(&p->role)) {
     case PARTITION_LEADER:
-        return ALOAD(&p->steps_down) ? ERR_NOT_LEADER : partition_still_leased(p);
+        if (partition_still_leased(p) != 0)
+            return ERR_NO_LEASE;
+        return ALOAD(&p->epoch) < ALOAD(&p->required_epoch) ? ERR_NOT_LEADER : 0;
     case PARTITION_PARKED:
         if (partition_still_leased(p) != 0)
             return ERR_NO_LEASE; /* nobody knows when the handover ends */
@@ -206,6 +203,12 @@ void partitions_set_lease(struct partitions *ps, uint64_t until_us)
             __atomic_store_n(&ps->all[i].leased, leased, __ATOMIC_SEQ_CST);
         mutex_unlock(&ps->grow_mutex);
     }
+}
+
+void partitions_require_epoch(struct partitions *ps, uint32_t index, int32_t epoch)
+{
+    if (index < partitions_count(ps))
+        ASTORE(&partitions_get(ps, index)->required_epoch, epoch);
 }
 
 bool partitions_lease_ok(const struct partitions *ps)

@@ -153,12 +153,12 @@ bool partition_key_is_free(const struct partition *p, uint32_t db, struct slice 
     return !kv_isolation_has(p->isolation, key) && !(writes && kv_key_is_awaited(p->kv, db, key));
 }
 
-/* Only a caller with all keys may start a change capture. Before a reopening, another node may have led. */
+/* Only a caller with all keys may start a change capture. */
 bool reservation_admits(const struct partition *p)
 {
     const struct key_check *c = reservation_key_check;
 
-    return c != NULL && p->isolation != NULL && p->pauses == PAUSED_RESERVED && !ALOAD(&p->reopens) &&
+    return c != NULL && p->isolation != NULL && p->pauses == PAUSED_RESERVED &&
            ALOAD(&p->ps->tapper) == NULL && c->keys_are_free(c->arg, p);
 }
 

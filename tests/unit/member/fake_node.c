@@ -235,6 +235,13 @@ void worker_post(struct worker *w, struct mail *m)
     m->deliver(w, m);
 }
 
+void partitions_require_epoch(struct partitions *ps, uint32_t index, int32_t epoch)
+{
+    (void)ps;
+    (void)index;
+    (void)epoch;
+}
+
 void partitions_set_lease(struct partitions *ps, uint64_t until_us)
 {
     (void)ps;
