@@ -381,7 +381,8 @@ static void deliver(struct worker *worker, struct mail *mail)
     bool has_more;
 
     read_inbox(pw);
-    if (r->is_writing || match_messages(pw, &steps))
+    /* The inbox may have messages that were published after a revocation, which must be applied first. */
+    if (!acl_is_outdated(pw->w) && (r->is_writing || match_messages(pw, &steps)))
         r->is_writing = !write_matches(pw, &steps);
     mutex_lock(&pw->inbox.mu);
     has_more =

@@ -33,7 +33,8 @@ struct acl {
     /* False in a cluster until this node's view has caught up. Until then clients are admitted as if no users
      * were defined, and admin commands other than GOMSG must wait. */
     bool known;
-    char text[400]; /* for acl_script_error */
+    unsigned pending_reloads; /* atomic */
+    char text[400];           /* for acl_script_error */
 };
 
 struct acl *acl_new(bool known)
@@ -603,7 +604,13 @@ static void reload_users(struct worker *worker, struct mail *mail)
     worker_each_conn(worker, recheck_conn, m);
     strmap_each(&old, user_free, NULL);
     strmap_fini(&old);
+    __atomic_sub_fetch(&a->pending_reloads, 1, __ATOMIC_RELAXED);
     reload_unref(m->reload, true);
+}
+
+bool acl_is_outdated(const struct resp_worker *w)
+{
+    return __atomic_load_n(&w->acl->pending_reloads, __ATOMIC_RELAXED) != 0;
 }
 
 void resp_front_users_changed(struct resp_front *f, bool known)
@@ -618,6 +625,7 @@ void resp_front_users_changed(struct resp_front *f, bool known)
     for (unsigned i = 0; i < f->workers_count; i++) {
         n->mails[i] = (struct reload_mail){
             .mail.deliver = reload_users, .reload = n, .w = &f->workers[i], .known = known};
+        __atomic_add_fetch(&f->workers[i].acl->pending_reloads, 1, __ATOMIC_RELAXED);
         worker_post(f->workers[i].worker, &n->mails[i].mail);
     }
     /* A worker that runs a long script reloads after it. Do not wait that long. */

@@ -12,6 +12,8 @@
 
 struct acl *acl_new(bool known); /* one per worker; `known`: the view already has the users */
 void acl_free(struct acl *a);
+/* Whether users have changed, and the mail that applies the change still waits for this worker. */
+bool acl_is_outdated(const struct resp_worker *w);
 
 /* Sets the user of a new or reset connection: the one in its certificate, else "default". "default" is
  * authenticated if it has no password and the client needs no login. */

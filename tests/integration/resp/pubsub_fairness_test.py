@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """Pub/Sub and invalidations with many receivers: their order, their memory, and the other clients."""
 
+import contextlib
 import select
 import site
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import formed
-from node import Node, eventually
+from node import Node, eventually, thread_held
 from runner import run_tests, test
 from wire import Resp, batch
 
@@ -93,6 +94,28 @@ def a_subscription_gets_no_message_that_was_queued_before_it() -> None:
         assert second.call("PUBLISH", "news", "new") == 2
         slow.close()
         assert [early.reply()[2], early.reply()[2], late.reply()[2]] == [b"old", b"new", b"new"]
+
+
+@test
+def a_stalled_worker_delivers_nothing_that_was_published_after_a_revocation() -> None:
+    with Node("--node.threads=2").start() as node:
+        admins = [node.resp() for _ in range(4)]
+        admins[0].call("ACL", "SETUSER", "reader", "on", ">reader", "&news", "+subscribe")
+        subscribers = [node.resp() for _ in range(4)]
+        for subscriber in subscribers:
+            subscriber.pipeline([("AUTH", "reader", "reader"), ("SUBSCRIBE", "news")])
+        with thread_held(node.pid, "worker-1"):
+            for admin in admins:
+                admin.send(admin.encode("PING"))
+            admin = eventually(lambda: next(filter(has_input, admins), None))
+            admin.reply()
+            admin.call("PUBLISH", "news", "public")
+            assert admin.call("ACL", "SETUSER", "reader", "resetchannels") == b"OK"
+            admin.call("PUBLISH", "news", b"secret" * 50_000)
+        for subscriber in subscribers:
+            with contextlib.suppress(ConnectionError):
+                while data := subscriber.sock.recv(1 << 20):
+                    assert b"secret" not in data
 
 
 @test
