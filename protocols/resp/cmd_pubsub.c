@@ -132,11 +132,8 @@ static bool must_wait(struct resp_front *f)
     return pubsub_is_behind(f) || (f->o.crowded != NULL && f->o.crowded(f->o.cast_arg));
 }
 
-/* All nodes get it, or none. */
 static void publish(struct exec *x, enum pubsub_kind kind)
 {
-    int err;
-
     if (slice_eq(x->argv[1], SLICE_LIT(EVENTS_CHANNEL))) {
         reply_error(&x->r, "NOPERM only the server publishes topology events");
         return;
@@ -147,11 +144,7 @@ static void publish(struct exec *x, enum pubsub_kind kind)
     }
     if (!x->in_exec && must_wait(x->w->front) && cluster_retry_later(x))
         return;
-    err = pubsub_cast(x->w->front, kind, x->argv[1], x->argv[2]);
-    if (err != 0)
-        reply_err(&x->r, err);
-    else
-        pubsub_publish(x, kind, x->argv[1], x->argv[2]);
+    pubsub_publish(x, kind, x->argv[1], x->argv[2]);
 }
 
 void cmd_publish(struct exec *x)

@@ -7,7 +7,7 @@
 #include "protocols/resp/pubsub_private.h"
 #include "protocols/resp/push_budget.h"
 
-/* A transaction or script cannot wait for the number of receivers. It stops counting after some milliseconds. */
+/* A transaction or script cannot wait for the number of receivers. Its PUBLISH fails after some milliseconds. */
 enum { UNINTERRUPTED_STEPS = 4000000 };
 
 /* A channel or pattern in the directory. */
@@ -265,18 +265,42 @@ static int64_t *counting_steps(struct resp_worker *w)
     return &pw->counting_steps;
 }
 
+/* Between nodes: u8 kind, lslice channel, the rest is the payload. Or only u8 PUBSUB_CAST_PAUSE. */
+static int cast(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload)
+{
+    struct buf b = {0};
+    int err;
+
+    if (f->o.cast == NULL)
+        return 0;
+    buf_put_u8(&b, (uint8_t)kind);
+    buf_put_lslice(&b, channel);
+    buf_put_slice(&b, payload);
+    err = f->o.cast(f->o.cast_arg, buf_slice(&b));
+    buf_fini(&b);
+    return err;
+}
+
 void pubsub_publish(struct exec *x, enum pubsub_kind kind, struct slice channel, struct slice payload)
 {
     struct message *m = message_if_heard(x->w->front, kind, channel, payload);
     int64_t uninterrupted = UNINTERRUPTED_STEPS;
     uint64_t receivers = 0;
+    bool is_counted =
+        m == NULL || !patterns_apply(m->front, kind) ||
+        address_matching_patterns(m, x->in_exec ? &uninterrupted : counting_steps(x->w), &receivers);
+    int err;
 
-    if (m == NULL) {
-        reply_int(&x->r, 0);
-    } else if (!patterns_apply(m->front, kind) ||
-               address_matching_patterns(m, x->in_exec ? &uninterrupted : counting_steps(x->w), &receivers) ||
-               x->in_exec) {
-        reply_int(&x->r, (int64_t)post(m, receivers));
+    if (!is_counted && x->in_exec) {
+        reply_error(&x->r, "ERR not published: matching the subscribed patterns takes too long for a "
+                           "transaction or script");
+        pubsub_message_release(m);
+    } else if ((err = cast(x->w->front, kind, channel, payload)) != 0) {
+        reply_err(&x->r, err);
+        if (m != NULL)
+            pubsub_message_release(m);
+    } else if (is_counted) {
+        reply_int(&x->r, m == NULL ? 0 : (int64_t)post(m, receivers));
     } else {
         m->reply = mem_alloc(sizeof(*m->reply));
         *m->reply = (struct pending_reply){.mail.deliver = send_pending_reply, .w = x->w, .conn_id = x->s->c->id};
@@ -303,22 +327,6 @@ static bool publish_unmatched(struct resp_front *f, enum pubsub_kind kind, struc
 bool pubsub_publish_event(struct resp_front *f, struct pubsub_event event, struct slice channel, struct slice payload)
 {
     return publish_unmatched(f, PUBSUB_CHANNEL, event, channel, payload);
-}
-
-/* Between nodes: u8 kind, lslice channel, the rest is the payload. Or only u8 PUBSUB_CAST_PAUSE. */
-int pubsub_cast(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload)
-{
-    struct buf b = {0};
-    int err;
-
-    if (f->o.cast == NULL)
-        return 0;
-    buf_put_u8(&b, (uint8_t)kind);
-    buf_put_lslice(&b, channel);
-    buf_put_slice(&b, payload);
-    err = f->o.cast(f->o.cast_arg, buf_slice(&b));
-    buf_fini(&b);
-    return err;
 }
 
 int resp_front_receive(struct resp_front *f, struct slice message)

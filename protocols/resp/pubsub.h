@@ -26,11 +26,9 @@ void pubsub_free(struct pubsub *ps);
 struct pubsub_worker *pubsub_worker_new(struct resp_worker *w);
 void pubsub_worker_free(struct pubsub_worker *pw);
 
-/* Publishes to the subscribers on this node and answers their number, perhaps later. kind: a channel (patterns get
- * it too) or a shard channel. */
+/* Publishes on all nodes or on none, and answers the number of subscribers on this one, perhaps later. kind: a
+ * channel (patterns get it too) or a shard channel. */
 void pubsub_publish(struct exec *x, enum pubsub_kind kind, struct slice channel, struct slice payload);
-/* Sends a message to the other nodes. Returns the result of resp_options.cast. */
-int pubsub_cast(struct resp_front *f, enum pubsub_kind kind, struct slice channel, struct slice payload);
 /* Whether PUBLISH should wait, because this or another node has many messages to deliver. On a worker. */
 bool pubsub_is_behind(struct resp_front *f);
 /* Publishes a keyspace notification. Any thread. Returns false if it cannot have a receiver. */

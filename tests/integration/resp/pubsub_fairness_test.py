@@ -66,8 +66,12 @@ def notifications_and_scripts_do_not_wait_for_a_slow_pattern() -> None:
         client = node.resp()
         client.call("CONFIG", "SET", "notify-keyspace-events", "KA")
         assert client.call("SET", SLOW_CHANNEL, 1) == b"OK"
-        assert client.call("EVAL", "return redis.call('publish', ARGV[1], 1)", 0, SLOW_CHANNEL) == 0
+        listener = subscribed(node, "SUBSCRIBE", SLOW_CHANNEL)
+        client.send(client.encode("EVAL", "return redis.call('publish', ARGV[1], 'first')", 0, SLOW_CHANNEL))
+        assert "not published" in str(client.reply())
         subscriber.close()
+        assert client.call("PUBLISH", SLOW_CHANNEL, "second") == 1
+        assert listener.reply()[2] == b"second"
 
 
 @test("slow")
