@@ -72,6 +72,13 @@ void pattern_index_remove(struct pattern_index *index, struct pattern_entry *e,
     mem_free(g);
 }
 
+bool pattern_allows_start(const struct pattern_entry *e, struct slice start)
+{
+    const struct slice prefix = e->group->node.key;
+
+    return slice_begins_with(prefix, start) || slice_begins_with(start, prefix);
+}
+
 static void enter_next_group(const struct pattern_index *index, struct pattern_search *search, int64_t *steps)
 {
     size_t longest = MIN_OF(search->text.len, (size_t)PATTERN_PREFIX_MAX), len = search->next_length;

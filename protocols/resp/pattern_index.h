@@ -37,6 +37,8 @@ void pattern_index_add(struct pattern_index *index, struct pattern_entry *e, str
 /* `interrupted` is the one search that will be continued, or NULL. */
 void pattern_index_remove(struct pattern_index *index, struct pattern_entry *e,
                           struct pattern_search *interrupted);
+/* Whether the pattern's literal prefix allows a text that begins with `start`. */
+bool pattern_allows_start(const struct pattern_entry *e, struct slice start);
 /* Returns the next matching entry, or NULL if the search is done or *steps is used up. */
 struct pattern_entry *pattern_search_next(const struct pattern_index *index, struct pattern_search *search,
                                           int64_t *steps);

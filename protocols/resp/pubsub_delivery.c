@@ -102,13 +102,26 @@ static struct delivery *pop(struct deliveries *q)
 
 /* ---- the inbox ---- */
 
+static void note_pattern_loss(struct losses *l, struct slice channel)
+{
+    size_t max = MIN_OF(channel.len, (size_t)(l->patterns ? l->prefix_len : LOST_PREFIX_MAX)), len = 0;
+
+    if (!l->patterns)
+        memcpy(l->prefix, channel.data, max);
+    while (len < max && l->prefix[len] == channel.data[len])
+        len++;
+    l->prefix_len = (uint8_t)len;
+    l->patterns = true;
+}
+
 static void note_loss(struct losses *l, const struct delivery *d)
 {
     const struct slice channel = d->message->channel;
     uint64_t bit = hash_bytes(channel.data, channel.len) % LOST_CHANNEL_BITS;
 
     l->any = true;
-    l->patterns |= d->to_patterns;
+    if (d->to_patterns)
+        note_pattern_loss(l, channel);
     l->channels[bit / 64] |= (uint64_t)d->to_channel << bit % 64;
 }
 
@@ -151,13 +164,20 @@ uint64_t pubsub_delivery_next_number(struct pubsub_worker *pw)
     return number;
 }
 
-static void close_if_affected(struct strnode *n, void *arg)
+static bool may_be_affected(const struct topic *t, const struct losses *l)
 {
-    const struct losses *l = arg;
-    struct topic *t = CONTAINER_OF(n, struct topic, node);
-    uint64_t bit = n->hash % LOST_CHANNEL_BITS;
+    uint64_t bit = t->node.hash % LOST_CHANNEL_BITS;
 
-    if (t->kind == PUBSUB_PATTERN ? !l->patterns : (l->channels[bit / 64] >> bit % 64 & 1) == 0)
+    if (t->kind == PUBSUB_PATTERN)
+        return l->patterns && pattern_allows_start(t->pattern, slice_of(l->prefix, l->prefix_len));
+    return (l->channels[bit / 64] >> bit % 64 & 1) != 0;
+}
+
+static void close_if_affected(struct strnode *n, void *losses)
+{
+    struct topic *t = CONTAINER_OF(n, struct topic, node);
+
+    if (!may_be_affected(t, losses))
         return;
     DIAG_EVERY(DIAG_WARN,
                "resp: subscribers closed: messages are published faster than they can be delivered",

@@ -5,7 +5,7 @@
 #include "protocols/resp/pattern_index.h"
 #include "protocols/resp/pubsub.h"
 
-enum { PUBSUB_STRIPES = 64, LOST_CHANNEL_BITS = 4096 };
+enum { PUBSUB_STRIPES = 64, LOST_CHANNEL_BITS = 4096, LOST_PREFIX_MAX = 64 };
 
 struct channel_stripe {
     struct mutex mu;
@@ -86,7 +86,8 @@ struct deliveries {
 /* Whose messages were dropped because the backlog was full. */
 struct losses {
     bool any, patterns;
-    uint64_t channels[LOST_CHANNEL_BITS / 64]; /* by the hash of the name */
+    uint8_t prefix_len, prefix[LOST_PREFIX_MAX]; /* common to the channels that were not matched with patterns */
+    uint64_t channels[LOST_CHANNEL_BITS / 64];   /* by the hash of the name */
 };
 
 /* Any thread, under `mu`. */

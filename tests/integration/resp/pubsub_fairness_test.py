@@ -86,6 +86,19 @@ def a_writer_is_throttled_instead_of_losing_its_notifications() -> None:
 
 
 @test
+def dropped_notifications_close_only_the_patterns_that_may_match_them() -> None:
+    with Node(ONE_WORKER, "--node.memory_limit=96MiB").start() as node:
+        unrelated = subscribed(node, "PSUBSCRIBE", "orders:*", "__keyspace@1__:*")
+        affected = [subscribed(node, "PSUBSCRIBE", pattern) for pattern in ("*:x", "__keyspace@0__:kx*")]
+        client = node.resp()
+        client.call("CONFIG", "SET", "notify-keyspace-events", "Km")
+        client.call("MGET", *["ka", "kb"] * 125_000)
+        assert [subscriber.sock.recv(1) for subscriber in affected] == [b"", b""]
+        assert client.call("PUBLISH", "orders:1", "paid") == 1
+        assert unrelated.reply()[-1] == b"paid"
+
+
+@test
 def a_subscription_gets_no_message_that_was_queued_before_it() -> None:
     with Node(ONE_WORKER).start() as node:
         slow = subscribed(node, "PSUBSCRIBE", SLOW_PATTERN)
