@@ -343,6 +343,8 @@ static int make_room(struct log *l, size_t len, int64_t count)
     if (l->memory) {
         if (seg == NULL || l->pos + len > seg->file->map_len || l->end - seg->base + count > INT32_MAX)
             return push_chunk(l, len);
+        if (ALOADX(&seg->body_weight) >= CHUNK_BODY_WEIGHT) /* the next one is likely to use as little */
+            log_push_chunk(l, MAX_OF((size_t)l->pos, len));
         return 0;
     }
     if (seg == NULL)

@@ -146,6 +146,21 @@ def consumed_bodies_free_the_disk_without_erasure():
         check_queues(c, [held], QUEUES[:3])
 
 
+@test("slow")
+def an_unacknowledged_message_of_an_in_memory_queue_retains_few_later_bodies():
+    with standalone() as node:
+        c = subscribe(amqp(node), QUEUES[:2], exclusive=True)
+        held = broadcast(c, SIZE)
+        tag = c.get("q0")[0]
+        check_queues(c, held, ["q1"])
+        for _ in range(40):
+            check_queues(c, broadcast(c, MIB), QUEUES[:2])
+        eventually(lambda: len(body_files(node)) < 15)
+        c.nack(tag)
+        c.sync()
+        check_queues(c, held, ["q0"])
+
+
 @test
 def dead_letters_keep_their_bodies():
     with standalone() as node:
