@@ -135,9 +135,11 @@ void body_holds_recover(struct log *l, struct slice batch)
     struct body_holds *holds = NULL;
 
     (void)body_holds_collect(l->store, batch, -1, false, &holds);
-    for (uint32_t i = 0; holds != NULL && i < holds->count; i++)
+    for (uint32_t i = 0; holds != NULL && i < holds->count; i++) {
+        shared_body_note_referenced(holds->items[i].body);
         if (!shared_body_adopt(holds->items[i].body))
             shared_body_note_logged(holds->items[i].body);
+    }
     body_holds_free(holds);
 }
 
@@ -235,6 +237,8 @@ static void prepend_found(struct log *l, struct segment *seg, struct body_holds 
 {
     struct body_holds *known = seg->bodies;
 
+    for (uint32_t i = 0; found != NULL && i < found->count; i++)
+        shared_body_note_referenced(found->items[i].body);
     seg->bodies = found;
     add_weight(l, seg, (int64_t)body_holds_weight(found));
     body_holds_trim(l, seg, INT64_MIN, known == NULL ? INT64_MAX : known->items[0].batch_end - 1);

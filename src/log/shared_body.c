@@ -201,6 +201,20 @@ void shared_body_note_logged(struct shared_body *b)
     mutex_unlock(&b->store->bodies.mutex);
 }
 
+void shared_body_note_referenced(struct shared_body *b)
+{
+    char path[SHARED_BODY_PATH_SIZE];
+    bool is_missing;
+
+    mutex_lock(&b->store->bodies.mutex);
+    is_missing = !b->is_logged && b->state == BODY_ABSENT;
+    b->is_logged = true;
+    mutex_unlock(&b->store->bodies.mutex);
+    if (is_missing)
+        diag_error("a message body is missing or corrupt", "path=\"%s/%s\"", b->store->data_dir,
+                   shared_body_path(b->ref, path));
+}
+
 bool shared_body_claim(struct shared_body *b)
 {
     uint64_t now_us = clock_mono_us();

@@ -77,6 +77,8 @@ void shared_body_unload(struct shared_body *b);
 int shared_body_read(struct shared_body *b, uint32_t pos, uint32_t len, struct buf *out);
 /* Returns ERR_CORRUPT and marks the logs that refer to the body as suspect if its file is missing or corrupt. */
 int shared_body_verify(struct shared_body *b);
+/* For a body that a record of an earlier process refers to: logs the name of its file once if that is missing. */
+void shared_body_note_referenced(struct shared_body *b);
 /* A span that stands for the body where a reader returns ERR_AGAIN. It takes over the caller's hold. */
 struct log_span shared_body_span(struct shared_body *b);
 

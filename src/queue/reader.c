@@ -198,6 +198,8 @@ int queue_reader_load_body(struct queue_reader *r, struct queue *q, struct queue
         queue_reader_close(r);
         return err;
     }
+    if (err == ERR_CORRUPT && body != NULL)
+        shared_body_note_referenced(body);
     shared_body_release(body);
     return err == ERR_CORRUPT ? damaged(q, r->next - 1, "a message body is missing or corrupt") : err;
 }

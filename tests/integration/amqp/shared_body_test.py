@@ -189,6 +189,24 @@ def a_corrupt_body_is_not_delivered():
             assert "corrupt" in error.text, error
 
 
+@test(cases={"a_read_names_a_missing_body": ([SIZE], True), "a_start_names_a_missing_body": ([SIZE] * 2, False)})
+def a_body_that_is_missing_at_startup_is_named_and_can_be_restored(sizes, reads):
+    with standalone() as node:
+        bodies = broadcast(subscribe(amqp(node)), *sizes)
+        node.stop()
+        expect_errors(*CORRUPTION_ERRORS)
+        path = body_files(node)[0]
+        path.unlink()
+        node.start()
+        if reads:
+            with contextlib.suppress(AmqpClosed):
+                amqp(node).get("q0")
+        eventually(lambda: path.name in node.last_run())
+        node.stop()
+        path.write_bytes(bodies[0])
+        check_queues(amqp(node.start()), bodies)
+
+
 @test("faults", "default-acks")
 def a_body_reaches_each_node_once_and_survives_its_gateway():
     with formed() as cluster:
