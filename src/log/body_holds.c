@@ -203,6 +203,9 @@ void body_holds_mark_suspects(struct log_store *s)
 
 /* ---- rebuilding the holds after a start ---- */
 
+/* A batch with references is usually this small. Its flag is trusted only after the checksum was verified. */
+enum { VERIFIED_BATCH_MAX = 8 << 10 };
+
 static int read_holds(struct log *l, int64_t base, uint64_t bytes, struct body_holds **ret)
 {
     struct header_walk walk;
@@ -215,10 +218,11 @@ static int read_holds(struct log *l, int64_t base, uint64_t bytes, struct body_h
         return err;
     header_walk_init(&walk, f, 0, bytes);
     while ((err = header_walk_at(&walk, &h)) == 1) {
-        if (h.attributes & BATCH_ATTR_BODY_REFS) {
-            uint8_t *data = buf_reserve(&batch, h.length);
+        if ((h.attributes & BATCH_ATTR_BODY_REFS) || h.length <= VERIFIED_BATCH_MAX) {
+            bool is_read = walk.pos + h.length <= walk.buf_pos + walk.buf_len;
+            uint8_t *data = is_read ? walk.buf + (walk.pos - walk.buf_pos) : buf_reserve(&batch, h.length);
 
-            err = file_pread_all(f->fd, data, h.length, walk.pos);
+            err = is_read ? 0 : file_pread_all(f->fd, data, h.length, walk.pos);
             if (err == 0 && !batch_crc_ok(data, &h))
                 err = ERR_CORRUPT;
             if (err != 0)

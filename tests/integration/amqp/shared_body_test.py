@@ -207,6 +207,22 @@ def a_body_that_is_missing_at_startup_is_named_and_can_be_restored(sizes, reads)
         check_queues(amqp(node.start()), bodies)
 
 
+@test
+def a_corrupt_batch_header_does_not_make_its_body_unused():
+    with standalone() as node:
+        broadcast(subscribe(amqp(node), QUEUES[:2]), SIZE, 10, SIZE)
+        node.stop()
+        expect_errors(*CORRUPTION_ERRORS)
+        attributes, body_refs = 21, 0x20
+        for path in Path(node.data).glob("p-*/queue/*/*.log"):
+            data = bytearray(path.read_bytes())
+            data[attributes] &= ~body_refs
+            path.write_bytes(data)
+        node.start()
+        eventually(lambda: "unused message bodies stay on disk" in node.last_run())
+        assert len(body_files(node)) == 2
+
+
 @test("faults", "default-acks")
 def a_body_reaches_each_node_once_and_survives_its_gateway():
     with formed() as cluster:
