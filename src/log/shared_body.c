@@ -157,6 +157,11 @@ bool shared_body_has_file(const struct shared_body *b)
     return ALOAD(&b->state) != BODY_ABSENT;
 }
 
+bool shared_body_is_unclaimed(const struct shared_body *b)
+{
+    return ALOAD(&b->is_unclaimed);
+}
+
 static int64_t disk_bytes(const struct shared_body *b)
 {
     return b->state == BODY_ABSENT ? 0 : ((int64_t)b->ref.size + USAGE_BLOCK - 1) / USAGE_BLOCK * USAGE_BLOCK;
@@ -184,6 +189,8 @@ void shared_body_set_state(struct shared_body *b, enum body_state state)
 
     mutex_lock(&all->mutex);
     b->is_sync_listed = false;
+    if (state == BODY_READY)
+        ASTORE(&b->is_unclaimed, false);
     if (state == BODY_READY && b->is_logged) /* records may already refer to it */
         list_for_sync(b);
     set_state_locked(b, state);
@@ -207,7 +214,8 @@ void shared_body_note_referenced(struct shared_body *b)
     bool is_missing;
 
     mutex_lock(&b->store->bodies.mutex);
-    is_missing = !b->is_logged && b->state == BODY_ABSENT;
+    is_missing = (!b->is_logged || b->is_unclaimed) && b->state == BODY_ABSENT;
+    ASTORE(&b->is_unclaimed, false);
     b->is_logged = true;
     mutex_unlock(&b->store->bodies.mutex);
     if (is_missing)
@@ -371,7 +379,7 @@ static void inherit(struct log_store *s, int dir_fd, const char *name)
     b = shared_body_get(s, ref);
     if (b == NULL)
         return;
-    b->is_inherited = b->is_logged = s->bodies.has_inherited = true;
+    b->is_inherited = b->is_unclaimed = b->is_logged = s->bodies.has_inherited = true;
     set_state_locked(b, BODY_FOUND);
 }
 

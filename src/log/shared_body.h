@@ -33,6 +33,9 @@ struct body_ref shared_body_ref(const struct shared_body *b);
 /* Whether records that refer to it can be appended. */
 bool shared_body_is_ready(const struct shared_body *b);
 bool shared_body_has_file(const struct shared_body *b); /* it is ready, or from before the start */
+/* Its file is from before the start, and no record is known to refer to it. A power failure leaves such files
+ * torn, which loses nothing. */
+bool shared_body_is_unclaimed(const struct shared_body *b);
 
 /* Held bodies. A zero-initialized set is empty. */
 struct body_set {

@@ -157,8 +157,9 @@ static int end_read(struct shared_body *b, int fd, int err)
         if (shared_body_has_file(b) &&
             (faccessat(s->dirfd, shared_body_path(b->ref, path), F_OK, 0) != 0 ||
              (fd >= 0 && !file_is_unlinked(fd)))) {
-            diag_error("a message body is missing or corrupt", "path=\"%s/%s\"", s->data_dir, path);
             shared_body_set_state(b, BODY_ABSENT);
+            if (!shared_body_is_unclaimed(b)) /* else shared_body_note_referenced reports it */
+                diag_error("a message body is missing or corrupt", "path=\"%s/%s\"", s->data_dir, path);
         }
         mutex_unlock(&s->bodies.names_mutex);
     }

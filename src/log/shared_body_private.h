@@ -25,6 +25,7 @@ struct shared_body {
     uint32_t holds, readers;
     uint8_t state;       /* enum body_state; atomic */
     bool is_inherited;   /* has a hold until the references have been counted */
+    bool is_unclaimed;   /* atomic; see shared_body_is_unclaimed */
     bool is_logged;      /* a log on disk may refer to it */
     bool is_sync_listed; /* a sync round covers its present file */
     struct list unused;  /* in shared_bodies.unused while it has no holds */

@@ -444,6 +444,8 @@ static int pin_bodies(struct backup_point *c, struct buf *why)
         char path[SHARED_BODY_PATH_SIZE];
         struct pinned_file f;
 
+        if (shared_body_is_unclaimed(all.items[i]) && shared_body_verify(all.items[i]) == ERR_CORRUPT)
+            continue;
         err = log_pins_add(c->files, shared_body_path(ref, path), &f);
         if (err == 0 && f.bytes == ref.size) {
             manifest_add_body(&c->manifest, ref, c->led[0], f.number);

@@ -311,6 +311,19 @@ def a_backup_fails_without_a_body():
         assert "a message body" in backups.back_up(node, Path(node.root, "backup"), code=1)
 
 
+@test
+def a_torn_body_without_records_is_no_corruption():
+    """A power failure leaves such files."""
+    with standalone() as node:
+        bodies = broadcast(subscribe(amqp(node)), SIZE)
+        node.stop()
+        Path(node.data, "bodies", f"{1:016x}-{SIZE:08x}-{1:08x}").write_bytes(bytes(SIZE))
+        assert "message body" not in backups.back_up(node.start(), Path(node.root, "backup"))
+        eventually(lambda: len(body_files(node)) == 1)
+        assert "missing or corrupt" not in node.log()
+        check_queues(amqp(node), bodies)
+
+
 @test("slow")
 def a_standby_copies_each_body_once():
     with regions(3, 2) as (source, standby):

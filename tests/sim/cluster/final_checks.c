@@ -100,7 +100,7 @@ static void judge_leaders(void)
             const char *at = strstr(line, "msg=\"leads\" partition=");
             unsigned partition, epoch;
 
-            if (strstr(line, "level=fatal") != NULL)
+            if (strstr(line, "level=fatal") != NULL || strstr(line, "message body is missing") != NULL)
                 world_fail("%s says: %s", world.machine[i].name, line);
             if (at == NULL || sscanf(at, "msg=\"leads\" partition=%u epoch=%u", &partition, &epoch) != 2)
                 continue;

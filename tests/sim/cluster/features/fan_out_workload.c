@@ -53,7 +53,8 @@ bool fan_out_verify(struct workload *w)
     struct view letters = {.items = &w->items, .name = "fan-bounded or its target"};
 
     for (unsigned i = 0; i < CONSUMED; i++) {
-        struct view queue = {.items = &consumers[i].items, .name = names[i]};
+        /* With a backlog, all removals may be too late for a backup. */
+        struct view queue = {.items = &consumers[i].items, .name = names[i], .may_lack_durable_items = i != 0};
 
         queue_disconnect(&consumers[i].consumer);
         if (!queue_read(names[i], "", &queue) || !view_is_complete(&queue))

@@ -111,7 +111,8 @@ bool view_is_complete(const struct view *v)
         checked++;
     }
     sched_note("%s: %s is correct for %u durable items of %u", items->name, v->name, checked, items->count);
-    return checked > 0 || feature_pending("%s has no durable item to check", v->name);
+    return checked > 0 || v->may_lack_durable_items ||
+           feature_pending("%s has no durable item to check", v->name);
 }
 
 bool views_are_equal(const struct view *a, const struct view *b)

@@ -28,6 +28,7 @@ struct view {
     const char *name;
     bool ordered; /* acknowledged items must be added in ascending order */
     bool allows_duplicates;
+    bool may_lack_durable_items; /* another view of the workload has some */
     unsigned count, last_acknowledged;
     bool seen[ITEMS_MAX];
     uint16_t order[ITEMS_MAX]; /* the items as they were added */
