@@ -15,6 +15,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/topology/field_table.h"
+#include "cluster/topology/match.h"
 #include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state_private.h"
 
@@ -110,6 +111,7 @@ struct walk {
     const uint64_t *terms;
     size_t count;
     uint8_t key[KEY_MAX];
+    int64_t *steps_left;
     bool (*fn)(const struct topo_binding *, void *);
     void *arg;
 };
@@ -137,13 +139,16 @@ static bool walk_node(struct walk *w, const struct pmap *above, size_t len, size
     while (next < w->count) {
         uint64_t branch;
 
+        *w->steps_left -= 2 * TOPO_LOOKUP_STEPS; /* the seek, and the descent */
+        if (*w->steps_left < 0)
+            return false;
         be64_put(w->key + len + 1, w->terms[next]);
         if (!pmap_seek(&below, slice_of(w->key, len + 9), &found, &value) || found.len < len + 9 ||
             memcmp(found.data, w->key, len + 1) != 0)
             break;
         branch = be64_get(found.data + len + 1);
-        while (next < w->count && w->terms[next] < branch)
-            next++;
+        for (; next < w->count && w->terms[next] < branch; next++)
+            --*w->steps_left;
         if (next == w->count || w->terms[next] != branch)
             continue;
         be64_put(w->key + len + 1, branch);
@@ -153,11 +158,11 @@ static bool walk_node(struct walk *w, const struct pmap *above, size_t len, size
     return true;
 }
 
-void topo_match_headers(const struct topology *v, const struct topo_exchange *x, struct slice headers,
-                        bool (*fn)(const struct topo_binding *, void *), void *arg)
+void topo_match_headers_within(const struct topology *v, const struct topo_exchange *x, struct slice headers,
+                               int64_t *steps_left, bool (*fn)(const struct topo_binding *, void *), void *arg)
 {
     struct reader r = reader_of(headers);
-    struct walk w = {.fn = fn, .arg = arg};
+    struct walk w = {.steps_left = steps_left, .fn = fn, .arg = arg};
     struct orphan_filter filter;
     struct buf terms = {0};
 
@@ -176,4 +181,10 @@ void topo_match_headers(const struct topology *v, const struct topo_exchange *x,
     be64_put(w.key, x->id);
     walk_node(&w, &v->bindings_by_terms, 8, 0);
     buf_fini(&terms);
+}
+
+void topo_match_headers(const struct topology *v, const struct topo_exchange *x, struct slice headers,
+                        bool (*fn)(const struct topo_binding *, void *), void *arg)
+{
+    topo_match_headers_within(v, x, headers, &(int64_t){INT64_MAX}, fn, arg);
 }

@@ -10,8 +10,8 @@
 int amqp_content_frame(struct amqp_channel *ch, const struct amqp_frame *f);
 /* Of a running session: a sound basic.publish whose method, header and one body frame begin `in` is
  * handled as the three would be, and so are its repeats with other bodies. Returns their length; 0:
- * something else stands there. */
-size_t amqp_publish_at_once(struct amqp_session *s, struct slice in);
+ * something else stands there. The repeats end when amqp_route_steps passes `last_step`. */
+size_t amqp_publish_at_once(struct amqp_session *s, struct slice in, uint64_t last_step);
 /* The input buffer is about to go: copies what is borrowed from it. */
 void amqp_content_own(struct amqp_channel *ch);
 /* The content is complete: routes it and gathers the publish. */

@@ -2,6 +2,7 @@
 #include "base/memory_budget.h"
 #include "base/mem.h"
 #include "cluster/topology/acl/principal.h"
+#include "cluster/topology/match.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/backpressure/body_memory.h"
@@ -18,7 +19,7 @@
 #include "protocols/amqp/tx.h"
 #include "protocols/amqp/stats/publish_counters.h"
 
-enum { TARGET_STEPS = 8 }; /* what a message costs for each of its queues, with a cached route too */
+enum { PERMISSION_STEPS = 256 }; /* of the access check for one stream */
 
 /* ---- routes -------------------------------------------------------------------------------------------- */
 
@@ -92,6 +93,8 @@ static const struct amqp_route *route_find(struct amqp_channel *ch, const struct
                   amqp_rs(text, AMQP_EXCHANGE, c->exchange, ch->session->vhost));
         return NULL;
     }
+    for (uint32_t i = 0; v->had_streams && i < route->count; i++)
+        amqp_route_steps += route->targets[i].stream ? PERMISSION_STEPS : 0;
     if (v->had_streams && !amqp_streams_permitted(ch, route)) {
         amqp_route_free(route);
         return NULL;
@@ -276,12 +279,12 @@ static void gather(struct amqp_channel *ch, struct amqp_publish *p, const struct
 }
 
 /* Returns the number of its confirm, or 0. */
-static inline __attribute__((always_inline)) uint64_t count_message(struct amqp_channel *ch, const struct amqp_route *route, size_t body_size)
+static inline __attribute__((always_inline)) uint64_t count_message(struct amqp_channel *ch, const struct amqp_route *route, size_t properties_size, size_t body_size)
 {
     amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
     amqp_count_publish(body_size, route->unroutable ? 0 : route->count);
     amqp_flow_count(ch->session->aw, route);
-    amqp_route_steps += (uint64_t)route->count * TARGET_STEPS;
+    amqp_route_charge_copies(route, properties_size + body_size);
     if (!ch->confirming)
         return 0;
     metrics_add(METRIC_AMQP_TO_CONFIRM, 1);
@@ -306,7 +309,7 @@ static const struct amqp_route *publish_content(struct amqp_channel *ch, struct 
         metrics_add(METRIC_AMQP_PUBLISHERS_OPENED, 1);
     s->published = true;
     *ret = (struct amqp_publish){.channel = ch,
-                                 .confirm = count_message(ch, route, c->body.len),
+                                 .confirm = count_message(ch, route, c->properties.len, c->body.len),
                                  .exchange = c->exchange,
                                  .routing_key = c->routing_key,
                                  .properties = c->properties,
@@ -405,6 +408,7 @@ static int screen(struct amqp_channel *ch, struct slice properties)
     for (uint32_t i = 0; route != NULL && i < route->count && err == 0; i++) {
         const struct amqp_target *t = &route->targets[i];
 
+        amqp_route_steps += TOPO_LOOKUP_STEPS;
         err = amqp_lacks_disk(aw, t->stream) ? ERR_NOSPACE : amqp_remote_shortage(aw, t->queue_id);
         if (err == 0 && ch->session->visit && !t->durable && amqp_is_remote(aw, t->partition, t->home, t->queue_id) &&
             amqp_alarm_is_on(aw, AMQP_ALARM_MEMORY, worker_now_us(aw->worker)))
@@ -552,7 +556,7 @@ static inline bool take_frame(struct slice *in, const struct amqp_channel *ch, e
 
 /* A publisher's messages often differ in their bodies alone. Takes those off *in that repeat `first`, which
  * began at `begin` and was just published. They came before it was routed, so its route is theirs. */
-static void publish_repeats(struct amqp_publish *first, const struct amqp_route *route, const uint8_t *begin, struct slice *in)
+static void publish_repeats(struct amqp_publish *first, const struct amqp_route *route, const uint8_t *begin, uint64_t last_step, struct slice *in)
 {
     struct amqp_channel *ch = first->channel;
     struct amqp_session *s = ch->session;
@@ -562,7 +566,6 @@ static void publish_repeats(struct amqp_publish *first, const struct amqp_route 
     const size_t body_at = front.len + 8 + back.len + 4;
     const uint64_t size_max = MIN_OF(AMQP_LIMIT(s, max_message_bytes), s->frame_max == 0 ? UINT32_MAX : s->frame_max);
     const uint8_t *at = in->data, *end = in->data + in->len;
-    const uint64_t last_step = amqp_route_steps + AMQP_TURN_STEPS;
     unsigned count = 0;
 
     for (; (size_t)(end - at) > body_at && amqp_route_steps <= last_step && !list_linked(&s->failing); count++) {
@@ -574,7 +577,7 @@ static void publish_repeats(struct amqp_publish *first, const struct amqp_route 
         if (memcmp(at, front.data, front.len) != 0 || memcmp(at + front.len + 8, back.data, back.len) != 0)
             break;
         first->body = slice_of(at + body_at, size);
-        first->confirm = count_message(ch, route, size);
+        first->confirm = count_message(ch, route, first->properties.len, size);
         amqp_batch_publish(s, first, route, NULL);
         at += body_at + size + 1;
     }
@@ -582,7 +585,7 @@ static void publish_repeats(struct amqp_publish *first, const struct amqp_route 
     *in = slice_of(at, (size_t)(end - at));
 }
 
-size_t amqp_publish_at_once(struct amqp_session *s, struct slice in)
+size_t amqp_publish_at_once(struct amqp_session *s, struct slice in, uint64_t last_step)
 {
     struct slice rest = in, method, header, properties, body;
     const struct amqp_route *route;
@@ -614,6 +617,6 @@ size_t amqp_publish_at_once(struct amqp_session *s, struct slice in)
     if (GM_UNLIKELY(ch->tx != NULL))
         (void)complete(ch);
     else if ((route = publish_content(ch, &p)) != NULL)
-        publish_repeats(&p, route, in.data, &rest);
+        publish_repeats(&p, route, in.data, last_step, &rest);
     return in.len - rest.len;
 }

@@ -132,6 +132,7 @@ static void add_target(struct routing *r, const struct topo_queue *q)
         r->cap = r->cap == 0 ? 8 : r->cap * 2;
         r->targets = mem_realloc(r->targets, r->cap * sizeof(*r->targets));
     }
+    (void)spend(r, q->args.len / HEADER_BYTES_A_STEP); /* its type is among them */
     r->targets[r->count++] = amqp_target_of(q, r->filter);
     r->to_quorum_queue |= amqp_queue_is_quorum(q);
     if (!topo_queue_is_history(q))
@@ -168,7 +169,7 @@ static bool on_selector(const struct topo_binding *b, void *arg)
     struct routing *r = arg;
     struct amqp_value selector;
 
-    if (amqp_table_find(b->args, AMQP_SELECTOR_ARG, &selector) &&
+    if (spend(r, TOPO_LOOKUP_STEPS) && amqp_table_find(b->args, AMQP_SELECTOR_ARG, &selector) &&
         amqp_selector_matches(selector.bytes, r->headers, &r->steps_left))
         on_binding(b, r);
     return spend(r, b->args.len / ARGUMENT_BYTES_A_STEP);
@@ -221,7 +222,7 @@ static void match_keys(struct routing *r, const struct topo_exchange *x)
 static void choose(struct routing *r, const struct topo_exchange *x)
 {
     bool once;
-    const struct topo_binding *b = amqp_pick_binding(r->view, x, r->message, &once);
+    const struct topo_binding *b = amqp_pick_binding(r->view, x, r->message, &r->steps_left, &once);
 
     r->by_headers |= once;
     r->by_chance |= x->type == TOPO_RANDOM || x->type == TOPO_LOCAL_RANDOM;
@@ -279,7 +280,7 @@ static void walk(struct routing *r, const struct topo_exchange *x)
         break;
     case TOPO_HEADERS:
         r->by_headers = r->match_headers = true;
-        topo_match_headers(r->view, declared, r->headers, on_binding, r);
+        topo_match_headers_within(r->view, declared, r->headers, &r->steps_left, on_binding, r);
         break;
     case TOPO_JMS_TOPIC:
         r->by_headers = true;

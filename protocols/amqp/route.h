@@ -46,6 +46,16 @@ struct amqp_route {
     struct amqp_target *targets;
 };
 
+/* Charges the copies of one message, also on a cached route. They are gathered before a batch runs, so a turn
+ * gathers at most 32,000 operations or 8 MB of further copies, and those of one more message. */
+static inline void amqp_route_charge_copies(const struct amqp_route *r, size_t message_bytes)
+{
+    enum { TARGET_STEPS = 32, BYTES_A_STEP = 8 };
+
+    if (r->count != 0)
+        amqp_route_steps += (uint64_t)r->count * TARGET_STEPS + (uint64_t)(r->count - 1) * (message_bytes / BYTES_A_STEP);
+}
+
 /* A message, as far as routing looks at it; all borrowed. */
 struct amqp_routed {
     struct slice vhost, exchange, routing_key;

@@ -325,7 +325,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
     while (at < len && !s->parked && s->state != AMQP_CLOSED && !s->broken) {
         struct slice rest = slice_of(data + at, len - at);
         struct amqp_frame f = {.type = AMQP_FRAME_BODY}; /* a whole publish counts as content does */
-        ssize_t n = s->state == AMQP_RUNNING && !s->aw->screens ? (ssize_t)amqp_publish_at_once(s, rest) : 0;
+        ssize_t n = s->state == AMQP_RUNNING && !s->aw->screens ? (ssize_t)amqp_publish_at_once(s, rest, last_step) : 0;
 
         if (n == 0) {
             n = amqp_frame_read(rest, s->frame_max, &f);

@@ -7,6 +7,7 @@
  * weights, and adding or removing a binding moves only the keys that it wins. */
 #include "base/hash.h"
 #include "base/rand.h"
+#include "cluster/topology/match.h"
 #include "protocols/amqp/exchanges/plugins.h"
 
 struct choice {
@@ -17,6 +18,9 @@ struct choice {
     bool local;     /* `best` is on this node */
     double earliest;
     const struct topo_binding *best;
+    int64_t *steps_left;
+    size_t binding_steps; /* the cost of `visit` */
+    bool (*visit)(const struct topo_binding *b, void *choice);
 };
 
 static uint64_t random_below(uint64_t bound)
@@ -142,22 +146,41 @@ static bool pick_local_random(const struct topo_binding *b, void *arg)
     return pick_random(b, c);
 }
 
-const struct topo_binding *amqp_pick_binding(const struct topology *v, const struct topo_exchange *x,
-                                             const struct amqp_routed *m, bool *ret_once)
+static bool charge_and_visit(const struct topo_binding *b, void *arg)
 {
-    struct choice c = {.view = v, .node = m->node};
+    struct choice *c = arg;
+
+    *c->steps_left -= (int64_t)(c->binding_steps + b->routing_key.len);
+    return *c->steps_left >= 0 && c->visit(b, c);
+}
+
+static void scan(struct choice *c, const struct topo_exchange *x, bool (*visit)(const struct topo_binding *, void *),
+                 size_t binding_steps)
+{
+    c->visit = visit;
+    c->binding_steps = binding_steps;
+    topo_match_all(c->view, x->id, charge_and_visit, c);
+}
+
+const struct topo_binding *amqp_pick_binding(const struct topology *v, const struct topo_exchange *x,
+                                             const struct amqp_routed *m, int64_t *steps_left, bool *ret_once)
+{
+    struct choice c = {.view = v, .node = m->node, .steps_left = steps_left};
 
     *ret_once = false;
     if (x->type == TOPO_CONSISTENT_HASH) {
         c.hash = hash_of_message(x, m, ret_once);
-        topo_match_all(v, x->id, draw_time, &c);
+        scan(&c, x, draw_time, TOPO_LOOKUP_STEPS);
     } else if (x->type == TOPO_MODULUS_HASH) {
-        topo_match_all(v, x->id, count_one, &c);
+        scan(&c, x, count_one, TOPO_LOOKUP_STEPS / 2);
         c.count = c.count == 0 ? 0 : hash_of(m->routing_key) % c.count;
-        topo_match_all(v, x->id, count_down, &c);
+        scan(&c, x, count_down, TOPO_LOOKUP_STEPS / 2);
     } else {
         *ret_once = true;
-        topo_match_all(v, x->id, x->type == TOPO_RANDOM ? pick_random : pick_local_random, &c);
+        if (x->type == TOPO_RANDOM)
+            scan(&c, x, pick_random, TOPO_LOOKUP_STEPS / 2);
+        else
+            scan(&c, x, pick_local_random, 2 * TOPO_LOOKUP_STEPS);
     }
     return c.best;
 }

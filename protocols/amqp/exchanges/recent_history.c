@@ -90,6 +90,7 @@ static void replay_one(struct amqp_channel *ch, const struct forward_message *m,
         properties.headers = SLICE_NONE; /* CC would name other queues */
     if (amqp_route_message(amqp_session_view(s), &to, &route) != 0)
         return;
+    amqp_route_charge_copies(route, p.properties.len + p.body.len);
     if (amqp_streams_permitted(ch, route))
         amqp_batch_publish(s, &p, route, NULL);
     amqp_route_free(route);

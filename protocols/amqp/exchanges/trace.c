@@ -173,6 +173,7 @@ void amqp_trace_enqueue(struct amqp_worker *aw, struct amqp_route *route, struct
         amqp_route_free(route);
         return;
     }
+    amqp_route_charge_copies(route, body.len + properties->headers.len);
     t = mem_zalloc(sizeof(*t));
     t->route = route;
     t->persistent = properties->delivery_mode == 2;

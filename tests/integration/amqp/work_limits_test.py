@@ -114,6 +114,46 @@ def a_wide_fan_out_takes_several_turns():
         assert len(c.confirms) > 1, c.confirms
 
 
+def takes_several_turns(c, messages, count):
+    """The confirms of one turn are joined, and the messages fit one segment of TCP."""
+    c.confirm_select()
+    c.send(messages)
+    while not c.confirms:
+        c.step()
+    return c.confirms[0][1] < count
+
+
+@test(cases={kind: (kind,) for kind in ("x-consistent-hash", "x-modulus-hash", "x-random", "x-local-random")})
+def an_exchange_that_picks_one_binding_is_charged_for_all(kind):
+    with Node().start() as node:
+        c = Amqp(node.ports["amqp"])
+        c.declare("q", durable=False)
+        exchange(c, "x", kind)
+        for i in range(200):
+            bind(c, "q", "x", "" if kind == "x-local-random" else "1", table(n=i))
+        assert takes_several_turns(c, b"".join(message(c, "x", b"", str(i)) for i in range(700)), 700)
+
+
+@test
+def the_search_of_a_headers_exchange_is_charged_without_a_match():
+    with Node().start() as node:
+        c = Amqp(node.ports["amqp"])
+        c.declare("q", durable=False)
+        for i in range(200):  # the message lacks one header of each binding
+            chosen = b"".join(shortstr(str(bit)) + b"V" for bit in range(8) if (i + 56) >> bit & 1)
+            bind(c, "q", "amq.match", "", chosen + shortstr(f"missing {i}") + b"V")
+        assert takes_several_turns(c, message(c, "amq.match", names(8)) * 700, 700)
+
+
+@test
+def the_bytes_of_each_copy_are_charged():
+    with Node().start() as node:
+        c = Amqp(node.ports["amqp"])
+        for i in range(200):
+            bind_all(c, "amq.fanout", [""], queue=c.declare(str(i), durable=False)[0])
+        assert takes_several_turns(c, c.publish_bytes("", b"m" * 2000, "amq.fanout") * 28, 28)
+
+
 @test
 def a_transaction_is_refused_before_it_outgrows_the_memory():
     skip_if_sanitized(KEEPS_FREED_MEMORY)
