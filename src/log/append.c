@@ -90,8 +90,10 @@ void log_list_name(struct log *l)
 int log_create_files(struct log *l)
 {
     struct log_store *s = l->store;
-    int err = identity_write(l);
+    int err = creation_abandon(l);
 
+    if (err == 0)
+        err = identity_write(l);
     if (err != 0)
         return err;
     mutex_lock(&s->mutex);

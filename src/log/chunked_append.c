@@ -49,8 +49,10 @@ int log_arrival_begin(struct log *l, const uint8_t *header, struct log_arrival *
         return err;
     if (batch_header_read(header, BATCH_HEADER_SIZE, &h) != 0 || h.leader_epoch < 0)
         return ERR_MALFORMED;
+    log_append_lock(l);
     if (!l->created || l->number == 0)
         err = log_create_files(l);
+    log_append_unlock(l);
     if (err != 0)
         return err;
     a = mem_zalloc(sizeof(*a));
@@ -60,7 +62,9 @@ int log_arrival_begin(struct log *l, const uint8_t *header, struct log_arrival *
     CHECK(n > 0 && (size_t)n < sizeof(a->file));
     err = open_file(a, l);
     if (err == ERR_NOT_FOUND) { /* as in log_first_segment: its directory was moved away */
+        log_append_lock(l);
         err = log_create_files(l);
+        log_append_unlock(l);
         if (err == 0)
             err = open_file(a, l);
     }

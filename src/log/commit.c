@@ -115,7 +115,12 @@ void commits_convert(struct log *l)
 {
     uint64_t round = store_fsync(l->store) == LOG_FSYNC_NEVER ? 0 : sync_round_for_log(l);
 
-    commits_synced(l, INT64_MAX); /* these already wait for a sync round too */
+    if (!list_empty(&l->synced_waits)) { /* their round may leave the log in the backlog */
+        uint64_t covering = sync_round_for_all(l->store);
+
+        end_waits(&l->synced_waits, INT64_MAX, 0, covering);
+        sync_request(l->store, covering);
+    }
     if (list_empty(&l->waits))
         return;
     end_waits(&l->waits, INT64_MAX, 0, round);
@@ -252,9 +257,10 @@ void log_commit_since(struct log_commit *c, uint64_t mark)
 
 static void add_wait(struct log_commit *c, struct log *l, int64_t end, bool synced)
 {
+    enum { MERGED_MAX = 64 }; /* a second wait for a log is harmless, and a broadcast has thousands of logs */
     struct log_wait *wt = waits_of(c);
 
-    for (uint32_t i = 0; i < c->wait_count; i++) {
+    for (uint32_t i = c->wait_count - MIN_OF(c->wait_count, (uint32_t)MERGED_MAX); i < c->wait_count; i++) {
         if (wt[i].log == l && wt[i].synced == synced) {
             wt[i].end = MAX_OF(wt[i].end, end);
             wt[i].mark = MIN_OF(wt[i].mark, c->mark);
@@ -359,7 +365,7 @@ static int join(struct log_wait *wt, uint64_t *ret_round)
     } else if (l->lost > wt->mark) {
         rc = l->lost_before > wt->mark || wt->end > (wt->synced ? l->lost_synced : l->lost_hw) ? ERR_NOT_LEADER : 0;
     } else if (!ALOAD(&l->replicated)) { /* since it was added */
-        if (store_fsync(l->store) != LOG_FSYNC_NEVER && wt->end > ALOAD(&l->durable))
+        if ((wt->synced || store_fsync(l->store) != LOG_FSYNC_NEVER) && wt->end > ALOAD(&l->durable))
             *ret_round = sync_round_for_log(l);
     } else if (wt->end > (wt->synced ? l->synced : MIN_OF(l->hw, l->quorum_limit))) {
         if (l->kind == LOG_MAIN && list_empty(waits) && l->watch != NULL)

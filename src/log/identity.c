@@ -22,7 +22,7 @@
 #include "base/mem.h"
 #include "log/private.h"
 
-int identity_write(struct log *l)
+int identity_write_unsynced(struct log *l)
 {
     struct log_store *s = l->store;
     uint8_t data[IDENTITY_SIZE] = {0};
@@ -47,8 +47,17 @@ int identity_write(struct log *l)
     close(fd);
     if (err != 0)
         unlinkat(s->dirfd, path, 0);
-    else
-        sync_path_later(s, path);
+    return err;
+}
+
+int identity_write(struct log *l)
+{
+    char path[512];
+    int err = identity_write_unsynced(l);
+
+    snprintf(path, sizeof(path), "%s/identity", l->dir);
+    if (err == 0)
+        sync_path_later(l->store, path);
     return err;
 }
 

@@ -24,3 +24,4 @@ liblog_a_SOURCES += %D%/span_load.c %D%/span_load.h
 liblog_a_SOURCES += %D%/memory_span.c %D%/memory_span.h
 liblog_a_SOURCES += %D%/fsync_waits.c %D%/fsync_waits.h
 liblog_a_SOURCES += %D%/trimmed_producers.c %D%/trimmed_producers.h
+liblog_a_SOURCES += %D%/creation.c %D%/creation.h %D%/creation_queue.c %D%/sync_backlog.c %D%/sync_backlog.h

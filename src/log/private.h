@@ -18,6 +18,7 @@
 
 #include "base/memory_barrier.h"
 #include "base/mutex.h"
+#include "log/creation.h"
 #include "log/journal.h"
 #include "log/fsync_waits.h"
 #include "log/ledger_witness.h"
@@ -125,6 +126,9 @@ struct hot {
 /* Whether the next round has it: in the store's dirty stack, or on its way there. */
 enum log_dirty { DIRTY_NOT, DIRTY_LISTING, DIRTY_LISTED };
 
+/* Who makes the first files of a log durable (creation.c). */
+enum log_files { FILES_NONE, FILES_UNSYNCED, FILES_SYNCED, FILES_BY_ROUND };
+
 enum log_verdict { VERDICT_CLEAN, VERDICT_SCAN, VERDICT_CUT };
 
 struct log {
@@ -142,6 +146,8 @@ struct log {
     bool replicated; /* atomic */
     bool deleted; /* atomic */
     uint8_t ack_level; /* atomic: enum log_ack_level */
+    uint8_t files; /* atomic: enum log_files; written under the append lock */
+    bool bulk;     /* atomic: sync_backlog.h */
     int32_t epoch; /* atomic */
     uint32_t seq;  /* atomic */
     uint32_t cuts; /* atomic: odd while files lose what the list still has (log_was_cut_since) */
@@ -201,6 +207,7 @@ struct log {
     int64_t synced, synced_wanted; /* atomic; written under the wait mutex */
     int64_t quorum_limit;       /* atomic; written under the wait mutex. INT64_MAX: none */
 
+    uint32_t synced_ms; /* the sync thread's: when a round last had records of it; 0: never */
     uint32_t opens; /* under table_mutex */
     int refs; /* atomic: table, everybody who opened it, dirty stack, janitor, commits that wait */
     struct log *dirty_next;
@@ -249,6 +256,15 @@ struct sealed_file {
     struct segfile *file; /* counted */
 };
 
+/* creation_queue.c */
+struct creation_queue {
+    struct list waiting[LOG_CREATION_CLASSES]; /* under the store's mutex, like `running` */
+    bool running;                              /* a job is submitted; the rest belongs to it */
+    unsigned halvings;                         /* of the batch size */
+    uint64_t burst;                            /* logs since the last pause */
+    uint64_t ended_us;                         /* of the last batch */
+};
+
 struct log_store {
     uint32_t magic;
     struct log_store_options opt;
@@ -294,6 +310,7 @@ struct log_store {
     uint32_t jobs_running;
     const char *unlinking; /* under mutex: the path that the janitor removes now; borrowed from its job */
     struct sync_set unsynced; /* under mutex: the next round fsyncs these */
+    struct creation_queue creations;
     bool checkpoint_wanted;   /* under mutex: the next round starts a checkpoint */
 
     /* rounds: `round_open` is the next to be cut (see sync_round_for_log); all up to `round_done` are complete */
@@ -301,6 +318,7 @@ struct log_store {
     uint64_t round_done; /* atomic */
     uint64_t round_wanted; /* under mutex */
     bool all_logs_wanted;  /* atomic: the next round must not defer any log (deferred_logs.h) */
+    bool backlog_wanted;   /* atomic: nor leave one in the backlog (sync_backlog.h) */
     uint64_t round_gathered; /* atomic: it waits for no company */
     uint64_t round_due_us; /* under mutex: then one is wanted; 0: never */
     uint64_t sync_requests; /* atomic: how often somebody asked for a round */
@@ -434,6 +452,7 @@ void store_put_aside(struct log_store *s, const char *dir);
 /* segment.c */
 void segment_path(const struct log *l, int64_t base, char *out, size_t size);
 int segment_create(struct log *l, int64_t base, struct segfile **ret); /* counted */
+int segment_create_unsynced(struct log *l, const char *path, int *ret_fd); /* the caller makes it durable */
 /* The open file of the segment with this base, opening it when needed. ERR_NOT_FOUND when there is none. Counted. */
 int segment_open(struct log *l, int64_t base, struct segfile **ret);
 struct segfile *segfile_new(struct log *l, int64_t base, int fd);
@@ -482,7 +501,7 @@ int segment_sum(struct segfile *f, const struct segment *seg, uint32_t *ret);
 
 /* append.c */
 void log_copy_run(uint8_t *to, const uint8_t *data, size_t len);
-int log_create_files(struct log *l);
+int log_create_files(struct log *l); /* under the append lock */
 int log_first_segment(struct log *l); /* at its end; with the files above */
 int log_roll(struct log *l);
 void log_push_chunk(struct log *l, size_t size); /* under the append lock: a memory log goes on in a new chunk */
@@ -490,7 +509,7 @@ void log_push_chunk(struct log *l, size_t size); /* under the append lock: a mem
 void log_list_name(struct log *l);
 /* Lists sealed segments the ledger has not heard of, up to `base`. Under the stripe and store->mutex. */
 void log_list_sealed(struct log *l, int64_t base);
-/* After this call, the round of sync_round_for_log covers whatever was published of the log before it. */
+/* After this call, the round of sync_round_for_all covers whatever was published of the log before it. */
 void log_mark_dirty(struct log *l);
 /* A segment's file, or its index, goes when a round has told the ledger what is pending now. */
 void log_unlink_later(struct log *l, int64_t base, const char *suffix); /* retain.c */
@@ -499,6 +518,10 @@ int log_append_file(struct log *l, const struct batch_header *h, const char *fil
 /* The other side: what was marked so far, each with a reference; then, of each, what is published from here on is marked again, and what was before is seen. */
 struct log *dirty_take(struct log_store *s);
 void dirty_end(struct log *l);
+
+/* creation.c */
+void creation_run(struct log_store *s, struct log *const *logs, size_t count, bool with_fsync); /* may block */
+int creation_abandon(struct log *l); /* under the append lock, before the files are created in another way */
 
 /* retain.c */
 /* The append lock and the stripe: whoever changes the list beside appends. */
@@ -571,7 +594,8 @@ void spare_look(struct log_store *s); /* once a second, by the prefault thread *
 
 /* sync.c */
 void *sync_thread_main(void *arg);
-/* The number of a round that covers everything appended so far, to all logs or to one. They do not request it. */
+/* The number of a round that covers everything appended so far, to all logs or to one. They do not request it.
+ * For a replicated log the round may only start that: its durable offset tells the end (sync_backlog.h). */
 uint64_t sync_round_for_all(struct log_store *s);
 uint64_t sync_round_for_log(const struct log *l);
 void sync_request(struct log_store *s, uint64_t round);
@@ -634,6 +658,7 @@ void senders_forget(struct log *l);                                /* under the 
 
 /* identity.c */
 int identity_write(struct log *l);
+int identity_write_unsynced(struct log *l); /* the caller makes it durable */
 int identity_read(struct log_store *s, const char *dir, uint64_t *ret_id);
 /* 0 fine, ERR_NOT_FOUND, ERR_MISMATCH, ERR_FOREIGN, ERR_CORRUPT */
 int identity_check(struct log_store *s, const char *dir, uint64_t log_id);

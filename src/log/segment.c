@@ -153,21 +153,28 @@ void segfile_lru_remove(struct segfile *f)
     mutex_unlock(&f->store->files_mutex);
 }
 
-int segment_create(struct log *l, int64_t base, struct segfile **ret)
+int segment_create_unsynced(struct log *l, const char *path, int *ret_fd)
 {
     struct log_store *s = l->store;
+    int err = journal_release_path(s, path);
+
+    if (err != 0)
+        return err;
+    janitor_spare(s, path);
+    *ret_fd = openat(s->dirfd, path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0640);
+    return *ret_fd < 0 ? err_from_errno(errno) : 0;
+}
+
+int segment_create(struct log *l, int64_t base, struct segfile **ret)
+{
     char path[512];
     int fd, err;
 
     segment_path(l, base, path, sizeof(path));
-    err = journal_release_path(s, path);
+    err = segment_create_unsynced(l, path, &fd);
     if (err != 0)
         return err;
-    janitor_spare(s, path);
-    fd = openat(s->dirfd, path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0640);
-    if (fd < 0)
-        return err_from_errno(errno);
-    sync_path_later(s, path);
+    sync_path_later(l->store, path);
     *ret = segfile_new(l, base, fd);
     return 0;
 }

@@ -589,6 +589,8 @@ int log_store_open(const struct log_store_options *options, struct workers *ws, 
     list_init(&s->prefault_queue);
     list_init(&s->jobs);
     list_init(&s->stuck);
+    for (unsigned i = 0; i < LOG_CREATION_CLASSES; i++)
+        list_init(&s->creations.waiting[i]);
     s->next_number = 1;
     s->round_open = 1;
     s->may_grow = true;
@@ -695,6 +697,10 @@ void log_store_close(struct log_store *s)
     bool clean;
 
     MAGIC_CHECK(s, STORE_MAGIC);
+    mutex_lock(&s->mutex);
+    while (s->creations.running)
+        pthread_cond_wait(&s->done_cond, &s->mutex.m);
+    mutex_unlock(&s->mutex);
     /* One round makes what was written durable and the janitor's deletions due; its checksums need a second. Without them it is no clean stop: the
      * next start scans. */
     clean = log_store_sync(s) == 0;

@@ -5,7 +5,8 @@
  *     mark     one frame in the ledger with the new durable positions; that record covers it, or it is synced
  *     publish  durable offsets, the round's number; one mail a worker that has waiters
  *
- * A round that only replicated queues wait for defers the other logs (deferred_logs.h).
+ * A round that only replicated queues wait for defers the other logs (deferred_logs.h). Thousands of dirty logs are
+ * spread over several rounds (sync_backlog.h).
  *
  * Where commits come in crowds, a round that would begin at once behind another waits for company: while more comes, and no longer than that one took. The answers just given bring the next requests, and one
  * round serves them where two would, each with a part. Nobody waits longer for it than he might have without: for the rest of a round that began just before he came.
@@ -30,6 +31,7 @@
 #include "io/inline_mail.h"
 #include "log/deferred_logs.h"
 #include "log/private.h"
+#include "log/sync_backlog.h"
 
 #define FILES_ONE_BY_ONE 3
 #define PERIODIC_FILES_MAX 64 /* a round that nobody waits for fsyncs so many files instead of writing their data twice */
@@ -56,6 +58,7 @@ struct item {
 struct round {
     struct log_store *s;
     struct deferred_logs *deferred; /* borrowed */
+    struct sync_backlog *backlog;   /* borrowed */
     uint64_t number;
     struct item *items;
     size_t count, cap, unclean;
@@ -65,6 +68,7 @@ struct round {
     size_t pending_len; /* of entries, the rest are marks */
     struct sync_set paths;
     bool whole_files, checkpoint, journaled;
+    bool has_backlog; /* it left some, or began with some */
     bool periodic;   /* nobody requested it */
     bool no_commits; /* nor the one before it */
     int64_t records; /* made durable */
@@ -107,15 +111,41 @@ static void take_position(struct round *r, struct log *l, uint64_t durable_pos)
         r->topic_bytes += it->pos - durable_pos;
 }
 
+static void take_queue_or_defer(struct round *r, struct log *l)
+{
+    if (l->kind == LOG_QUEUE)
+        take_position(r, l, l->mark_pos);
+    else
+        deferred_logs_add(r->deferred, l);
+}
+
 static void take_queues_and_defer_others(struct round *r)
 {
     for (struct log *l = dirty_take(r->s), *next; l != NULL; l = next) {
         next = l->dirty_next;
-        if (l->kind == LOG_QUEUE)
-            take_position(r, l, l->mark_pos);
-        else
-            deferred_logs_add(r->deferred, l);
+        if (!sync_backlog_offer(r->backlog, l, r->began_us))
+            take_queue_or_defer(r, l);
     }
+}
+
+/* True: it took a topic, which the round must not defer, because its request may have been for an earlier round. */
+static bool take_backlog(struct round *r, bool whole)
+{
+    struct log_store *s = r->s;
+    bool has_topic = false;
+    size_t share;
+
+    mutex_lock(&s->mutex);
+    if (s->round_wanted >= r->number)
+        r->backlog->commit_us = r->began_us;
+    mutex_unlock(&s->mutex);
+    share = whole ? SIZE_MAX : sync_backlog_share(r->backlog, r->began_us, ALOADX(&s->sync_last_us));
+    for (struct log *l; (l = sync_backlog_pop(r->backlog, &share)) != NULL;) {
+        has_topic |= l->kind != LOG_QUEUE;
+        take_queue_or_defer(r, l);
+    }
+    r->has_backlog |= r->backlog->count > 0;
+    return has_topic;
 }
 
 /* Those that became dirty during this cut. Other logs stay dirty. */
@@ -166,8 +196,8 @@ static void take_remainder(struct round *r)
     take_deferred(r, LOG_TOPIC);
     deferred_logs_clear(r->deferred);
     mutex_lock(&s->mutex);
-    r->periodic = s->round_wanted < r->number;
-    r->no_commits = s->round_wanted + 1 < r->number;
+    r->periodic = !r->has_backlog && s->round_wanted < r->number;
+    r->no_commits = !r->has_backlog && s->round_wanted + 1 < r->number;
     list_splice(&r->sealed, &s->sealed);
     r->paths = s->unsynced;
     s->unsynced = (struct sync_set){0};
@@ -184,7 +214,7 @@ static void cut(struct round *r) ACQUIRE(r->s->round_mutex) NO_THREAD_SAFETY_ANA
 {
     struct log_store *s = r->s;
     void (*begin)(void *), (*end)(void *), *arg;
-    bool all_logs;
+    bool all_logs, whole_backlog;
 
     mutex_lock(&s->mutex);
     begin = s->cut_begin;
@@ -199,7 +229,10 @@ static void cut(struct round *r) ACQUIRE(r->s->round_mutex) NO_THREAD_SAFETY_ANA
     mutex_lock(&s->round_mutex);
     r->number = __atomic_fetch_add(&s->round_open, 1, __ATOMIC_SEQ_CST);
     all_logs = __atomic_exchange_n(&s->all_logs_wanted, false, __ATOMIC_SEQ_CST); /* see sync_round_for_all */
+    whole_backlog = __atomic_exchange_n(&s->backlog_wanted, false, __ATOMIC_SEQ_CST);
+    r->has_backlog = r->backlog->count > 0;
     take_queues_and_defer_others(r);
+    all_logs |= take_backlog(r, whole_backlog) || whole_backlog;
     if (all_logs || !may_defer(r))
         take_remainder(r);
     if (end != NULL)
@@ -240,6 +273,12 @@ static bool needs_sync(const struct item *it)
     return it->segment >= 0 && !it->clean && !it->journaled && !ALOAD(&it->log->deleted);
 }
 
+/* The first segment of a new log is durable already, so the journal can cover it from its first byte on. */
+static bool has_synced_first_segment(const struct item *it)
+{
+    return it->log->mark_off < 0 && it->segment == 0 && it->durable_pos == 0 && ALOAD(&it->log->files) == FILES_SYNCED;
+}
+
 /* Returns the number of logs that the journal took. */
 static size_t journal_items(struct round *r)
 {
@@ -255,7 +294,9 @@ static size_t journal_items(struct round *r)
         struct item *it = &r->items[i];
         struct log *l = it->log;
 
-        if (!needs_sync(it) || it->segment != l->mark_seg || it->pos <= l->mark_pos)
+        if (!needs_sync(it))
+            continue;
+        if (!has_synced_first_segment(it) && (it->segment != l->mark_seg || it->pos <= l->mark_pos))
             continue;
         if (r->no_commits && r->unclean <= PERIODIC_FILES_MAX && log_prefers_fsync(l))
             continue;
@@ -414,9 +455,9 @@ void store_fail(struct log_store *s, int err, const char *why)
 
 /* False: postponed. *ret_gather_us: the longest that the next one may wait for more commits. The caller dispatches
  * the inline mail. */
-static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint64_t *ret_gather_us, int64_t *ret_records) NO_THREAD_SAFETY_ANALYSIS /* cut() takes what its end gives back */
+static bool run_round(struct log_store *s, struct deferred_logs *deferred, struct sync_backlog *backlog, uint64_t *ret_gather_us, int64_t *ret_records) NO_THREAD_SAFETY_ANALYSIS /* cut() takes what its end gives back */
 {
-    struct round r = {.s = s, .deferred = deferred};
+    struct round r = {.s = s, .deferred = deferred, .backlog = backlog};
     uint64_t us;
     bool postponed = false;
     int err;
@@ -443,6 +484,8 @@ static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint6
         int64_t records = MAX_OF(it->end - ALOADX(&it->log->durable), (int64_t)0);
 
         r.records += records;
+        if (records > 0)
+            it->log->synced_ms = (uint32_t)(r.began_us / 1000);
         if (r.whole_files && !it->clean && !it->journaled)
             hot_note_syncfs(it->log, it->hot, records);
         ASTORE(&it->log->durable, it->end);
@@ -513,11 +556,18 @@ static uint64_t interval_us(const struct log_store *s)
     return 1000ull * (store_fsync(s) == LOG_FSYNC_NEVER ? NEVER_INTERVAL_MS : ALOADX(&s->opt.sync_interval_ms));
 }
 
+static uint64_t round_without_deferral(struct log_store *s)
+{
+    __atomic_store_n(&s->all_logs_wanted, true, __ATOMIC_SEQ_CST);
+    return __atomic_load_n(&s->round_open, __ATOMIC_SEQ_CST);
+}
+
 void *sync_thread_main(void *arg)
 {
     struct log_store *s = arg;
     uint64_t last = clock_mono_us(), not_before = 0, ended = 0, gather_us = 0;
     struct deferred_logs deferred = {0};
+    struct sync_backlog backlog = {0};
     bool just_flushed = false, all_flushed = false;
 
     prctl(PR_SET_TIMERSLACK, 1000ul, 0ul, 0ul, 0ul);
@@ -532,13 +582,13 @@ void *sync_thread_main(void *arg)
             s->round_due_us = 0;
             s->round_wanted = sync_round_for_all(s);
         }
-        due = s->round_wanted > s->round_done;
+        due = s->round_wanted > s->round_done || backlog.count > 0;
         if (now >= next || all_flushed) {
             due = due || deferred.count > 0 || ALOAD(&s->dirty) != NULL || s->pending.len > 0 || !list_empty(&s->sealed);
             if (!due && ended <= last && !journal_is_empty(&s->journal)) /* idle for a whole interval */
                 due = s->checkpoint_wanted = true;
             if (due)
-                (void)sync_round_for_all(s);
+                (void)round_without_deferral(s);
             deferred_logs_start_interval(&deferred);
             all_flushed = false;
             last = now;
@@ -562,9 +612,9 @@ void *sync_thread_main(void *arg)
             continue;
         }
         mutex_unlock(&s->mutex);
-        if (gather_us != 0 && now - ended < GATHER_BEHIND_US && ALOADX(&s->round_gathered) <= ALOADX(&s->round_done))
+        if (gather_us != 0 && backlog.count == 0 && now - ended < GATHER_BEHIND_US && ALOADX(&s->round_gathered) <= ALOADX(&s->round_done))
             gather(s, gather_us);
-        not_before = run_round(s, &deferred, &gather_us, &records) ? 0 : clock_mono_us() + POSTPONED_US;
+        not_before = run_round(s, &deferred, &backlog, &gather_us, &records) ? 0 : clock_mono_us() + POSTPONED_US;
         ended = clock_mono_us();
         mutex_lock(&s->mutex);
         if (not_before != 0)
@@ -572,7 +622,7 @@ void *sync_thread_main(void *arg)
         pthread_cond_broadcast(&s->done_cond);
         if (!list_empty(&s->jobs)) /* the round may have made some due */
             pthread_cond_signal(&s->janitor_cond);
-        due = s->round_wanted > s->round_done;
+        due = s->round_wanted > s->round_done || backlog.count > 0;
         mutex_unlock(&s->mutex);
         /* With nothing else to do, this thread sends a few replies itself, which saves waking a worker. */
         inline_mail_dispatch(!due && records < CROWD);
@@ -584,6 +634,8 @@ void *sync_thread_main(void *arg)
         n = l->dirty_next;
         log_unref(l);
     }
+    for (struct log *l; (l = sync_backlog_pop(&backlog, &(size_t){1})) != NULL;)
+        log_unref(l);
     deferred_logs_fini(&deferred);
     return NULL;
 }
@@ -592,16 +644,18 @@ void *sync_thread_main(void *arg)
  * is therefore the returned one or an earlier one, and it takes its positions after the caller's appends. */
 uint64_t sync_round_for_all(struct log_store *s)
 {
-    __atomic_store_n(&s->all_logs_wanted, true, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&s->backlog_wanted, true, __ATOMIC_SEQ_CST);
     return __atomic_load_n(&s->round_open, __ATOMIC_SEQ_CST);
 }
 
 /* A standalone node keeps the order of writes to different logs across a power failure. Replicas do not. */
 uint64_t sync_round_for_log(const struct log *l)
 {
-    if (l->kind == LOG_QUEUE && ALOAD(&l->replicated))
+    if (!ALOAD(&l->replicated))
+        return sync_round_for_all(l->store);
+    if (l->kind == LOG_QUEUE)
         return __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST);
-    return sync_round_for_all(l->store);
+    return round_without_deferral(l->store);
 }
 
 void sync_request(struct log_store *s, uint64_t round)

@@ -14,6 +14,7 @@
 #include "base/fileio.h"
 
 enum { PATH_BYTES = 512, MEMINFO_BYTES_MAX = 65536 };
+enum { BATCH_FSYNCS_MAX = 64 };
 enum { KIB_PER_FSYNC = 64 }; /* a disk writes about this much in the time of one fsync */
 
 struct entry {
@@ -115,12 +116,12 @@ bool sync_set_prefers_syncfs(size_t count, const char *meminfo)
     return kib_of(meminfo, "\nDirty:") + kib_of(meminfo, "\nWriteback:") <= (uint64_t)count * KIB_PER_FSYNC;
 }
 
-static bool is_syncfs_faster(const struct sync_set *set)
+static bool is_syncfs_faster(const struct sync_set *set, size_t fsyncs_max)
 {
     struct buf meminfo = {0};
     bool faster;
 
-    if (sync_set_count(set) <= SYNC_SET_FSYNCS_MAX)
+    if (sync_set_count(set) <= fsyncs_max)
         return false;
     (void)file_read("/proc/meminfo", MEMINFO_BYTES_MAX, &meminfo);
     buf_put_u8(&meminfo, 0);
@@ -129,9 +130,9 @@ static bool is_syncfs_faster(const struct sync_set *set)
     return faster;
 }
 
-int sync_set_flush(const struct sync_set *set, int dirfd)
+static int flush(const struct sync_set *set, int dirfd, size_t fsyncs_max)
 {
-    int err = is_syncfs_faster(set) ? ERR_AGAIN : 0;
+    int err = is_syncfs_faster(set, fsyncs_max) ? ERR_AGAIN : 0;
 
     /* Starting all writes first lets the file system commit their metadata together. */
     if (err == 0 && sync_set_count(set) > 1)
@@ -141,6 +142,16 @@ int sync_set_flush(const struct sync_set *set, int dirfd)
     if (err == ERR_AGAIN)
         err = syncfs(dirfd) < 0 ? err_from_errno(errno) : 0;
     return err;
+}
+
+int sync_set_flush(const struct sync_set *set, int dirfd)
+{
+    return flush(set, dirfd, SYNC_SET_FSYNCS_MAX);
+}
+
+int sync_set_flush_batch(const struct sync_set *set, int dirfd)
+{
+    return flush(set, dirfd, BATCH_FSYNCS_MAX);
 }
 
 void sync_set_fini(struct sync_set *set)

@@ -27,6 +27,8 @@ bool sync_set_contains(const struct sync_set *set, const char *path);
 bool sync_set_prefers_syncfs(size_t count, const char *meminfo);
 /* For a path that no longer exists, this makes the removal durable. */
 int sync_set_flush(const struct sync_set *set, int dirfd);
+/* The same for one of many batches. It uses syncfs for far fewer paths, because their fsyncs add up. */
+int sync_set_flush_batch(const struct sync_set *set, int dirfd);
 void sync_set_fini(struct sync_set *set); /* leaves it empty */
 
 #endif

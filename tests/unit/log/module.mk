@@ -6,6 +6,8 @@ unit_log_SOURCES += %D%/journal_test.c %D%/copy_on_write_test.c %D%/deferred_log
 unit_log_SOURCES += %D%/pop_outcomes_test.c
 unit_log_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fdatasync,--wrap=fsync,--wrap=file_pwrite_all,--wrap=syncfs,--wrap=fstatfs,--wrap=thread_sleep_us
 unit_log_SOURCES += %D%/span_load_test.c
+unit_log_SOURCES += %D%/many_logs_test.c
+unit_log_LDFLAGS += -Wl,--wrap=sync_set_flush,--wrap=sync_set_flush_batch
 unit_log_LDFLAGS += -Wl,--wrap=preadv2,--wrap=sendfile,--wrap=file_pread_all
 unit_log_CPPFLAGS = $(AM_CPPFLAGS) -I$(srcdir)/%D%
 unit_log_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)

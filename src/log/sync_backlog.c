@@ -1,0 +1,56 @@
+#include "log/sync_backlog.h"
+
+#include "log/private.h"
+
+enum {
+    STEADY_MS = 100,          /* a log whose records were synced this recently is exempt */
+    COMMITS_US = 1000000,     /* without a request for so long, nobody waits and a round takes all */
+    ROUND_US_PER_LOG = 32,    /* several times the CPU time for one log: a slow disk gets larger rounds */
+    BYTES_PER_LOG = 16 << 10, /* these cost as much as one more log */
+    COST_MAX = 16,            /* more bytes are not journaled */
+};
+
+void log_set_bulk(struct log *l, bool bulk)
+{
+    ASTOREX(&l->bulk, bulk);
+}
+
+bool sync_backlog_offer(struct sync_backlog *b, struct log *l, uint64_t now_us)
+{
+    unsigned kind = l->kind == LOG_QUEUE ? 0 : 1;
+
+    if (!ALOAD(&l->replicated) || (l->kind != LOG_QUEUE && !ALOADX(&l->bulk)))
+        return false;
+    if (l->synced_ms != 0 && (uint32_t)(now_us / 1000) - l->synced_ms < STEADY_MS)
+        return false;
+    l->dirty_next = NULL;
+    *(b->kinds[kind].first == NULL ? &b->kinds[kind].first : &b->kinds[kind].last->dirty_next) = l;
+    b->kinds[kind].last = l;
+    b->count++;
+    return true;
+}
+
+size_t sync_backlog_share(const struct sync_backlog *b, uint64_t now_us, uint64_t previous_us)
+{
+    if (b->commit_us == 0 || now_us - b->commit_us > COMMITS_US)
+        return SIZE_MAX;
+    return MAX_OF((size_t)(previous_us / ROUND_US_PER_LOG), (size_t)SYNC_BACKLOG_SHARE_MIN);
+}
+
+struct log *sync_backlog_pop(struct sync_backlog *b, size_t *share)
+{
+    struct log *l;
+    uint64_t pos, cost;
+
+    if (b->count == 0 || *share == 0)
+        return NULL;
+    if (b->kinds[b->turn ^ 1].first != NULL)
+        b->turn ^= 1;
+    l = b->kinds[b->turn].first;
+    b->kinds[b->turn].first = l->dirty_next;
+    b->count--;
+    pos = ALOADX(&l->pos);
+    cost = MIN_OF(1 + (pos - MIN_OF(pos, l->mark_pos)) / BYTES_PER_LOG, (uint64_t)COST_MAX);
+    *share -= MIN_OF(*share, (size_t)cost);
+    return l;
+}
