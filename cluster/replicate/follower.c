@@ -65,6 +65,7 @@ static void forget_reports(struct rpart *part)
     LIST_FOREACH(node, &part->logs)
     {
         list_remove(&LIST_ENTRY(node, struct rlog, node)->report);
+        creation_drop_response(LIST_ENTRY(node, struct rlog, node));
     }
 }
 
@@ -751,7 +752,7 @@ void follower_take_senders(struct rlog *l, const struct fetch_log *a)
         log_senders_import(l->log, a->senders);
 }
 
-static void take_log(struct fetcher *f, const struct fetch_log *a)
+void fetcher_take_log(struct fetcher *f, const struct fetch_log *a)
 {
     struct repl_shard *r = f->r;
     struct rpart *part;
@@ -794,6 +795,8 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
         }
         return;
     }
+    if (creation_holds(l, f, a))
+        return;
     judge_past(l);
     if (l->unproven && settle_past(l, a))
         return;
@@ -899,7 +902,7 @@ static int take(struct fetcher *f, struct slice payload)
 
         err = fetch_log_get(&rd, &l);
         if (err == 0)
-            take_log(f, &l);
+            fetcher_take_log(f, &l);
     }
     return err;
 }

@@ -16,7 +16,9 @@
 #include "cluster/topology/topic_segment_size.h"
 #include "io/inline_mail.h"
 #include "log/owner.h"
+#include "log/sync_backlog.h"
 
+#define WIDE_PARTITIONS 128 /* the logs of a topic with more must not delay other logs */
 #define TOPIC_INDEX_BITS 20 /* of a topic log's identity, as src/stream makes it */
 
 /* What stands in a log's identity file. */
@@ -167,6 +169,8 @@ static void follow_topic_settings(struct rlog *l)
                               : topo_topic_acks_quorum(t) ? LOG_ACK_QUORUM
                                                           : LOG_ACK_DEFAULT);
     log_set_segment_bytes(l->log, topo_topic_segment_bytes(t));
+    l->is_wide = t->partitions > WIDE_PARTITIONS;
+    log_set_bulk(l->log, l->is_wide);
 }
 
 /* After a power cut a queue's log may end before its checkpoint. What a follower appends from now on must not be taken for what the checkpoint knows by the same offsets. */
@@ -303,6 +307,7 @@ static void rlog_drop(struct rlog *l, bool delete_files)
     struct rlog **at = &r->hash[slot_of(r, &l->key)];
 
     CHECK(part->working == WORK_NONE && !l->busy);
+    creation_forget(l);
     pieces_cancel(l);
     work_forget_first(l);
     link_log_free(l);

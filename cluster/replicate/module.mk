@@ -12,3 +12,4 @@ libreplicate_a_SOURCES += %D%/moved_logs.c
 libreplicate_a_SOURCES += \
 	%D%/invariants.c %D%/majority_commit.c %D%/recovery_quorum.c %D%/recovery_quorum.h \
 	%D%/replica_survey.c %D%/replica_survey.h %D%/shared_machine.c %D%/choose_successor.c
+libreplicate_a_SOURCES += %D%/follower_creation.c %D%/ready_lanes.c

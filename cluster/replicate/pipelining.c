@@ -39,14 +39,16 @@ bool pipeline_may_continue(const struct session *s, uint64_t now)
         return false;
     if (now - s->pipeline.sent_us > SOON_US) /* a single write would need an extra message */
         return false;
-    LIST_FOREACH (n, &s->ready) {
-        const struct rpos *pos = LIST_ENTRY(n, struct rpos, ready);
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        LIST_FOREACH (n, &s->ready.lanes[lane]) {
+            const struct rpos *pos = LIST_ENTRY(n, struct rpos, ready);
 
-        if (pos->log->log == NULL || !rpos_has_unsent(pos))
-            continue;
-        if (!may_pipeline(pos, now))
-            return false;
-        has_records = true;
+            if (pos->log->log == NULL || !rpos_has_unsent(pos))
+                continue;
+            if (!may_pipeline(pos, now))
+                return false;
+            has_records = true;
+        }
     }
     return has_records;
 }

@@ -32,6 +32,7 @@
 #define HANDLE_SHARD_SHIFT 56 /* the first byte of a snapshot handle is its shard */
 #define SOON_MS 10
 #define TICK_MS 250
+#define ANSWER_APPENDS 256 /* in one response: the follower makes them all in one loop iteration */
 #define POSITIONS_MAX 8192 /* in one request */
 
 struct rpart;
@@ -188,7 +189,7 @@ struct rpart {
 
 /* What the leader knows of a follower's log. */
 struct rpos {
-    struct list ready;  /* in the session's list: it has news for the follower */
+    struct list ready;  /* in a lane of the session: it has news for the follower; or in `creating` */
     struct rlog *log;
     unsigned slot;      /* of the partition's followers */
     bool known;         /* its position was told in this session, and does not diverge */
@@ -204,6 +205,9 @@ struct rpos {
     bool owes;          /* catchup_throttle.c: `owed` was set, */
     int64_t owed;       /* ... the records of its backlog that are still to be paid for */
     bool sent_data;     /* what is in flight is data from `end` on */
+    bool is_steady;     /* ready_lanes.c: records were sent at a short interval, */
+    uint64_t records_us; /* ... and last at this time */
+    uint64_t unsynced_us; /* since when it has unsynced records and its durable offset stands still; 0: it has none */
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
     int64_t pipelined_end; /* of what interim responses have carried; may be below `end` */
     uint64_t pipeline_not_before_us;
@@ -247,6 +251,7 @@ struct rlog {
     uint64_t late_since_us;
     int64_t cache_end;    /* leading a main log: no batch from here on was written in cache mode */
     bool was_cache;
+    bool is_wide;         /* its topic has many partitions */
     bool departed;        /* moved_logs.c is to release it */
     struct list unnamed;  /* in r->unnamed */
     struct rpos *pos;     /* owned: one a follower; NULL when not leading */
@@ -267,6 +272,7 @@ struct rlog {
     struct log_arrival *first_long; /* owned: the same, where it came in pieces; NULL: none */
     bool needs_checkpoint; /* ... a checkpoint of this queue went with it: the leader's is fetched */
     struct install *install; /* owned; NULL: none */
+    struct held_response *held; /* follower_creation.c, which owns it; NULL: its files are not being created */
     struct pieces *pieces; /* owned; NULL: no long batch is on its way */
     int64_t covers;       /* a queue's: S of its checkpoint here, as last read; -1: none */
     bool covers_read;     /* since it was last followed */
@@ -315,6 +321,28 @@ struct fetcher {
     struct backoff retry;
 };
 
+/* The steady lanes come first, then the bulk ones, and those of new logs last. */
+enum lane {
+    LANE_MAIN,
+    LANE_STEADY_TOPIC,
+    LANE_STEADY_QUEUE,
+    LANE_TOPIC,
+    LANE_WIDE_TOPIC,
+    LANE_QUEUE,
+    LANE_NEW_TOPIC,
+    LANE_NEW_QUEUE,
+    LANES
+};
+
+struct ready_lanes {
+    struct list lanes[LANES]; /* of struct rpos */
+    struct list creating;     /* of struct rpos: the first records are in flight */
+    unsigned turn;
+    int bulk_left;            /* for the response being built */
+    uint64_t steady_us;       /* when a steady lane was last served */
+    uint64_t created_us;      /* when the follower last reported a new log */
+};
+
 struct session {
     struct repl_shard *r;
     struct rpeer *peer;
@@ -332,7 +360,7 @@ struct session {
     uint64_t paced_us;    /* until when the follower was idle, or appended at the minimum rate */
     uint64_t node_epoch;  /* of its node when it was heard; 0: a build that does not say */
     uint32_t max_bytes;
-    struct list ready;    /* of struct rpos */
+    struct ready_lanes ready;
     struct buf verdicts;  /* partitions to tell about in the next answer, encoded */
     unsigned verdict_count;
     bool urgent;          /* data or a divergence is ready */
@@ -418,6 +446,7 @@ struct repl_shard {
     uint64_t last_fsync_rank;
     uint64_t pass_us;     /* atomic: of the last tick */
     uint32_t jobs;        /* background jobs under way, atomic */
+    size_t held_bytes;    /* follower_creation.c */
     bool started, stopping;
     uint32_t sweep_at;
     struct ships *ships;
@@ -509,6 +538,11 @@ static inline bool rpos_has_unsent(const struct rpos *pos)
     return !pos->known || log_end(pos->log->log) > rpos_next(pos);
 }
 
+static inline bool rpos_is_being_created(const struct rpos *pos)
+{
+    return pos->inflight && pos->sent_data && rpos_next(pos) == 0 && pos->log->key.kind != LOG_MAIN;
+}
+
 /* The leader has taken the subscription, and so has opened its own copy. */
 static inline bool leader_has_answered(const struct rpart *part)
 {
@@ -597,7 +631,13 @@ void follower_appended(struct rlog *l, int err, size_t bytes); /* what follows a
 void fetchers_soon(struct repl_shard *r, uint64_t now);
 void fetchers_tick(struct repl_shard *r, uint64_t now);
 bus_interim_handler fetcher_take_interim;
+void fetcher_take_log(struct fetcher *f, const struct fetch_log *a); /* one log of a response */
 void fetcher_free(struct fetcher *f);
+
+/* follower_creation.c */
+bool creation_holds(struct rlog *l, struct fetcher *f, const struct fetch_log *a); /* true: it is taken later */
+void creation_drop_response(struct rlog *l); /* the leader or its session has changed */
+void creation_forget(struct rlog *l);        /* before `l` is freed */
 
 /* ship.c */
 void ship_init(struct repl_shard *r);
@@ -719,6 +759,16 @@ void session_forget(struct rpart *part); /* it is not led here any more */
 void sessions_stop(struct repl_shard *r); /* answers what is parked */
 void session_free(struct session *s);
 void sessions_turn_end(struct repl_shard *r);
+
+/* ready_lanes.c */
+void lanes_init(struct ready_lanes *q);
+void lanes_clear(struct ready_lanes *q);
+void lanes_add(struct ready_lanes *q, struct rpos *pos, uint64_t now); /* unless it is on a list */
+bool lanes_have_news(struct ready_lanes *q, uint64_t now); /* that a response could carry now */
+void lanes_begin_response(struct ready_lanes *q, uint64_t now);
+struct rpos *lanes_pop(struct ready_lanes *q, uint64_t now); /* NULL: no more for this response */
+void lanes_note_records(struct ready_lanes *q, struct rpos *pos, uint64_t now); /* they were put into the response */
+void lanes_note_answered(struct ready_lanes *q, struct rpos *pos, bool appended, uint64_t now); /* before `pos` changes */
 
 /* pipelining.c */
 bool pipeline_may_continue(const struct session *s, uint64_t now); /* the next response is an interim one */

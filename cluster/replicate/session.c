@@ -1,7 +1,7 @@
 /* Leading: one session for each shard of a follower node, for all partitions it follows from this shard (KIP-227 in spirit).
  *
  *     position   a follower told where its log ends: R10 finds whether it parts from ours, R15 takes its end, the watermark is computed
- *     ready      logs with news for the follower stand in a list: data, a divergence to be told, a watermark or start that moved
+ *     ready      logs with news for the follower wait in lanes (ready_lanes.c): data, a divergence to be told, a watermark or start that moved
  *     inflight   what was sent for a log is answered by a position; until then nothing more is sent for it, except as pipelining.c describes
  *     parked     a request that finds no news waits for some, for as long as it said; the next request of the session takes its place
  *
@@ -24,7 +24,6 @@
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
 #define APPEND_PACE_US 4000  /* ... plus this for each append */
 #define NEW_LOG_APPENDS 8    /* creating a log counts as so many */
-#define ANSWER_APPENDS 256   /* in one answer: the follower makes them all in one loop iteration */
 
 static struct follower *follower_of(struct rpart *part, uint32_t node, unsigned *ret_slot)
 {
@@ -82,8 +81,7 @@ static void consider(struct rlog *l, struct rpos *pos)
     if (seed_holds(pos))
         return;
     if (pipeline_end_if_awaited(s, pos) || rpos_has_unsent(pos) || pos->fsync_to > pos->fsync_to_sent || applied_offset_is_awaited(l, pos) || (pos->has_readers && log_hw(l->log) != pos->hw_sent)) {
-        if (pos->ready.next == NULL)
-            list_push_back(&s->ready, &pos->ready);
+        lanes_add(&s->ready, pos, replication_now_us());
         pos->deferred = batching_may_defer(l, pos);
         if (pos->deferred) {
             s->hw_news = true;
@@ -93,8 +91,7 @@ static void consider(struct rlog *l, struct rpos *pos)
             session_answer_later(s);
         }
     } else if (log_hw(l->log) != pos->hw_sent || log_start(l->log) != pos->start_sent) {
-        if (pos->ready.next == NULL)
-            list_push_back(&s->ready, &pos->ready);
+        lanes_add(&s->ready, pos, replication_now_us());
         if (l->key.kind == LOG_QUEUE)
             return; /* no client reads a queue on a follower, so this waits for the tick */
         s->hw_news = true;
@@ -250,6 +247,8 @@ uint64_t session_busy_until(const struct rpos *pos)
         return 0;
     if (pos->refused_us != 0)
         return MIN_OF(s->paced_us, pos->refused_us);
+    if (rpos_is_being_created(pos)) /* the follower creates logs in order */
+        return MIN_OF(s->paced_us, MAX_OF(pos->served_us, s->ready.created_us));
     return list_linked(&pos->ready) ? s->paced_us : MIN_OF(s->paced_us, pos->served_us);
 }
 
@@ -279,6 +278,7 @@ static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const
         pos->refused_us = pos->served_us;
     if (pos->sent_data && p->end > pos->end)
         note_appended(follower_session(l->part, f), pos, now);
+    lanes_note_answered(&follower_session(l->part, f)->ready, pos, p->end > 0, now);
     pos->inflight = pos->sent_data = false;
     pipeline_restart_at(pos, p->end);
     pos->ask_end = p->end;
@@ -319,6 +319,10 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
             f->fsync_awaited_us = 0;
             batching_note_fsync(l, pos, p->durable);
         }
+        if (p->durable >= pos->end)
+            pos->unsynced_us = 0;
+        else if (pos->unsynced_us == 0 || p->durable > pos->durable)
+            pos->unsynced_us = replication_now_us();
         pos->durable = p->durable;
         pos->unapplied = p->unapplied;
         pos->has_readers = p->has_readers;
@@ -756,7 +760,7 @@ static void answer(struct session *s, bool interim)
     struct buf b = {0};
     uint64_t now = replication_now_us();
     unsigned appends = 0;
-    struct list *n;
+    struct rpos *pos;
 
     answer_overtaken(s);
     s->parked = NULL;
@@ -768,18 +772,20 @@ static void answer(struct session *s, bool interim)
     buf_put_slice(&b, buf_slice(&s->verdicts));
     buf_clear(&s->verdicts);
     s->verdict_count = 0;
-    while (b.len < max && appends < ANSWER_APPENDS && (n = list_pop_front(&s->ready)) != NULL) {
-        bool alone = list_empty(&s->ready);
-        struct rpos *pos = LIST_ENTRY(n, struct rpos, ready);
+    lanes_begin_response(&s->ready, now);
+    while (b.len < max && appends < ANSWER_APPENDS && (pos = lanes_pop(&s->ready, now)) != NULL) {
+        bool alone = !lanes_have_news(&s->ready, now), has_records = pos->log->log != NULL && rpos_has_unsent(pos);
 
         pos->deferred = false;
         if (pos->log->log == NULL || log_failed(pos->log->log) == ERR_NOT_FOUND || seed_holds(pos))
             continue;
         put_log(s, pos, alone ? max - b.len : MIN_OF(max - b.len, (size_t)FETCH_LOG_BYTES), &b);
         pos->served_us = now;
+        if (has_records && pos->sent_data)
+            lanes_note_records(&s->ready, pos, now);
         appends += pos->inflight || interim ? appends_for(pos) : 0;
     }
-    s->urgent = s->hw_news = !list_empty(&s->ready);
+    s->urgent = s->hw_news = lanes_have_news(&s->ready, now);
     if (interim)
         send_interim(s, req, buf_slice(&b));
     else
@@ -828,8 +834,7 @@ static void session_reset(struct session *s)
                 consider(l, &l->pos[slot]);
         }
     }
-    while (list_pop_front(&s->ready) != NULL)
-        ;
+    lanes_clear(&s->ready);
 }
 
 /* The node has restarted with another number of shards, so none of its sessions is valid. */
@@ -851,7 +856,7 @@ static struct session *session_begin(struct repl_shard *r, struct rpeer *peer, s
         s = peer->sessions[follower.index] = mem_zalloc(sizeof(*s));
         s->r = r;
         s->peer = peer;
-        list_init(&s->ready);
+        lanes_init(&s->ready);
         list_push_back(&r->sessions, &s->node);
         shards_note_fetching(r->all, peer->node_id);
     }
@@ -954,6 +959,8 @@ void session_handle_fetch(void *arg, const struct bus_peer *from, struct bus_req
         bus_reply(r->o.bus, req, err, SLICE_NONE);
         return;
     }
+    if (s->ready.created_us >= s->heard_us) /* further new logs may follow */
+        s->urgent |= lanes_have_news(&s->ready, replication_now_us());
     if (!s->urgent)
         s->paced_us = s->heard_us;
     s->parked = req;
@@ -985,7 +992,7 @@ void sessions_tick(struct repl_shard *r, uint64_t now)
     {
         struct session *s = LIST_ENTRY(node, struct session, node);
 
-        if (now >= s->parked_until_us || !list_empty(&s->ready))
+        if (now >= s->parked_until_us || lanes_have_news(&s->ready, now))
             session_answer_later(s);
     }
 }

@@ -48,11 +48,16 @@ void synced_offset_request_fsync(struct rpos *pos, int64_t end)
     session_consider(pos);
 }
 
-static bool is_overdue(const struct rpart *part, const struct follower *f, uint64_t now)
+static bool is_too_long_ago(const struct rpart *part, uint64_t since_us, uint64_t now)
 {
     uint64_t limit_us = MAX_OF((uint64_t)ALOADX(&part->r->o.replica_lag_max_ms) * 1000, SYNC_PATIENCE_US);
 
-    return f->fsync_awaited_us != 0 && now > f->fsync_awaited_us + limit_us;
+    return since_us != 0 && now > since_us + limit_us;
+}
+
+static bool is_overdue(const struct rpart *part, const struct follower *f, uint64_t now)
+{
+    return is_too_long_ago(part, f->fsync_awaited_us, now);
 }
 
 /* A follower that is about to join counts too, or it could never catch up under load. */
@@ -149,18 +154,25 @@ bool synced_offset_reached_by(struct rpart *part, struct follower *f)
     return reached;
 }
 
+/* Records that the follower has not received yet say nothing about its disk. They count as lag (insync.c). */
 bool synced_offset_is_stalled_by(struct rpart *part, struct follower *f, uint64_t now)
 {
+    bool awaited = false;
+
     if (!is_overdue(part, f, now))
         return false;
     LIST_FOREACH (node, &part->logs) {
         const struct rlog *l = LIST_ENTRY(node, struct rlog, node);
         const struct rpos *pos = l->log == NULL || l->pos == NULL ? NULL : &l->pos[f - part->followers];
 
-        if (pos != NULL && log_failed(l->log) == 0 && durable_of(pos) < pos->fsync_to)
+        if (pos == NULL || log_failed(l->log) != 0 || durable_of(pos) >= pos->fsync_to)
+            continue;
+        if (pos->known && is_too_long_ago(part, pos->unsynced_us, now))
             return true;
+        awaited = true;
     }
-    f->fsync_awaited_us = 0; /* the log was deleted */
+    if (!awaited)
+        f->fsync_awaited_us = 0; /* the log was deleted */
     return false;
 }
 

@@ -8,6 +8,7 @@ unit_replicate_SOURCES += tests/unit/log/page_cache_stub.c tests/unit/log/page_c
 unit_replicate_SOURCES += %D%/tail_recovery_test.c %D%/power_loss_test.c %D%/replica_fsync_test.c %D%/synced_offset_test.c %D%/apply_received_test.c %D%/pipelining_test.c
 unit_replicate_SOURCES += %D%/topic_queue_fixture.c %D%/topic_queue_fixture.h %D%/log_registration_test.c %D%/rejoin_after_data_loss_test.c %D%/chunked_fetch_test.c %D%/new_leader_pull_test.c
 unit_replicate_SOURCES += %D%/waits_test.c %D%/majority_commit_test.c
+unit_replicate_SOURCES += %D%/ready_lanes_test.c
 unit_replicate_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/replicate
 unit_replicate_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
 unit_replicate_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=preadv2,--wrap=stream_follow
