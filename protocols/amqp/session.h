@@ -77,6 +77,7 @@ static inline void amqp_count(uint64_t *number, uint64_t n)
 /* Consumers and requests of other nodes that wait for a partition, or for a queue of it that is being opened. */
 struct amqp_parks {
     struct list all; /* amqp_parked.node */
+    struct amqp_parked *index[256]; /* hash chains of them */
     struct worker *worker;
     struct partitions *partitions;
     void (*retry)(struct worker *w, struct partition_park *park); /* frees the one, and goes on with those who waited */
@@ -86,6 +87,7 @@ struct amqp_parked {
     struct partition_park park;
     struct amqp_parks *parks;
     struct list node;
+    struct amqp_parked *index_next;
     struct list consumers; /* their `ready` */
     struct list jobs;      /* serve.c */
     uint32_t partition;
@@ -479,8 +481,12 @@ int amqp_session_enter(struct amqp_session *s, uint32_t partition, struct partit
 int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct partition_guard *g);
 /* Unlocks and parks until queue_table_options.opened is called. Returns ERR_PARKED. */
 int amqp_session_await_queue(struct amqp_session *s, struct partition_guard *g);
-/* Entered: the queue is open, or cannot be, and 0 is returned; while it is being opened or deleted, leaves and returns ERR_PARKED. */
-int amqp_session_await_opening(struct amqp_session *s, uint64_t queue_id, struct partition_guard *g);
+/* Under the partition's lock. Starts opening the queue in the background, and with `to_publish` creating its log.
+ * ERR_AGAIN: wait for queue_table_options.opened. 0: amqp_queue_open returns it or its error without file I/O. */
+int amqp_queue_prepare(const struct amqp_front *f, struct worker *w, struct queue_table *t, uint64_t queue_id,
+                       bool to_publish);
+/* Entered: whether a method must wait with amqp_session_await_queue, because the queue is being opened or deleted. */
+bool amqp_session_must_await(struct amqp_session *s, struct queue_table *t, uint64_t queue_id, bool to_publish);
 /* For this queue, which is open then unless it cannot be, and all who held something of it have told. */
 int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q, struct partition_guard *g);
 const struct topology *amqp_session_view(const struct amqp_session *s);
@@ -490,6 +496,7 @@ int amqp_parks_enter(struct amqp_parks *k, uint32_t partition, bool upkeep, stru
                      struct amqp_parked **ret);
 struct amqp_parked *amqp_parks_find(const struct amqp_parks *k, uint32_t partition, uint64_t queue_id); /* or NULL */
 struct amqp_parked *amqp_parks_add(struct amqp_parks *k, uint32_t partition, uint64_t queue_id);
+void amqp_parked_unlist(struct amqp_parked *p); /* amqp_parks_find no longer finds it */
 void amqp_parked_free(struct amqp_parked *p); /* nobody waits there any more */
 
 /* ---- exceptions (exceptions.c) ------------------------------------------------------------------------------- */

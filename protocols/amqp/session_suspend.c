@@ -6,6 +6,7 @@
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/session.h"
 #include "queue/deletion.h"
+#include "queue/opening.h"
 
 void amqp_session_park(struct amqp_session *s)
 {
@@ -201,8 +202,8 @@ int amqp_session_await_queue(struct amqp_session *s, struct partition_guard *g)
     return ERR_PARKED;
 }
 
-int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t id, int64_t now_ms,
-                       struct queue **ret)
+static int open_declared(const struct topology *v, struct queue_table *t, uint64_t id, bool later, bool to_publish,
+                         int64_t now_ms, struct queue **ret)
 {
     const struct topo_queue *declared = topo_queue_by_id(v, id);
     struct topo_queue effective;
@@ -214,9 +215,38 @@ int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t
         return ERR_NOT_FOUND;
     effective = amqp_queue_effective(v, declared, &space);
     amqp_queue_spec(&effective, &spec);
-    err = queue_open(t, &spec, now_ms, ret);
+    err = later ? queue_open_later(t, &spec, to_publish, now_ms, ret) : queue_open(t, &spec, now_ms, ret);
     buf_fini(&space);
     return err;
+}
+
+int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t id, int64_t now_ms,
+                       struct queue **ret)
+{
+    return open_declared(v, t, id, false, false, now_ms, ret);
+}
+
+/* *ret is NULL unless the queue is open. */
+static inline int prepare(const struct amqp_front *f, struct worker *w, struct queue_table *t, uint64_t id,
+                          bool to_publish, struct queue **ret)
+{
+    int err = 0;
+
+    *ret = queue_find(t, id);
+    if (GM_UNLIKELY(*ret == NULL))
+        err = queue_is_opening(t, id)
+                  ? ERR_AGAIN
+                  : open_declared(topology_view(f->o.topology), t, id, true, to_publish, worker_wall_ms(w), ret);
+    if (GM_LIKELY(err == 0))
+        return to_publish ? queue_prepare_log(*ret) : 0;
+    *ret = NULL;
+    return err == ERR_AGAIN ? err : 0; /* other errors surface when the queue is entered */
+}
+
+int amqp_queue_prepare(const struct amqp_front *f, struct worker *w, struct queue_table *t, uint64_t queue_id,
+                       bool to_publish)
+{
+    return prepare(f, w, t, queue_id, to_publish, &(struct queue *){NULL});
 }
 
 struct queue *amqp_queue_open(const struct amqp_front *f, struct worker *w, struct queue_table *t,
@@ -231,17 +261,14 @@ struct queue *amqp_queue_open(const struct amqp_front *f, struct worker *w, stru
     return *ret_err == 0 ? q : NULL;
 }
 
-int amqp_session_await_opening(struct amqp_session *s, uint64_t queue_id, struct partition_guard *g)
+bool amqp_session_must_await(struct amqp_session *s, struct queue_table *t, uint64_t queue_id, bool to_publish)
 {
-    int err;
-    const struct queue *q = amqp_queue_enter(s, partition_queues(g->p), queue_id, &err);
+    struct queue *q;
 
+    if (GM_UNLIKELY(prepare(s->front, s->aw->worker, t, queue_id, to_publish, &q) != 0))
+        return true;
     /* The length of a queue is not known until the claims have arrived. */
-    if (GM_UNLIKELY(q == NULL
-                        ? err == ERR_AGAIN
-                        : queue_awaits_deletion(q) || (queue_awaits_claims(q) && queue_refuses_when_full(q))))
-        return amqp_session_await_queue(s, g);
-    return 0; /* other errors surface when the queue is entered */
+    return q != NULL && (queue_awaits_deletion(q) || (queue_awaits_claims(q) && queue_refuses_when_full(q)));
 }
 
 int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q, struct partition_guard *g)
@@ -249,25 +276,31 @@ int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q,
     int err = enter(s, q->partition, q->exclusive && s->front->o.bus != NULL, g);
     const struct queue *open;
 
-    if (err == 0)
-        err = amqp_session_await_opening(s, q->id, g);
     if (err != 0)
         return err;
+    /* tx.commit checks all its queues again after each wait, so waiting for thousands would take quadratic time. */
+    if (s->method == AMQP_ID_tx_commit)
+        (void)amqp_queue_enter(s, partition_queues(g->p), q->id, &err);
+    if (amqp_session_must_await(s, partition_queues(g->p), q->id, false))
+        return amqp_session_await_queue(s, g);
     open = queue_find(partition_queues(g->p), q->id);
     return GM_UNLIKELY(open != NULL && queue_awaits_claims(open)) ? amqp_session_await_queue(s, g) : 0;
 }
 
 /* ---- parking without a session ---- */
 
+static size_t index_slot(const struct amqp_parks *k, uint32_t partition, uint64_t queue_id)
+{
+    return ((queue_id + partition) * 0x9e3779b97f4a7c15ull >> 32) % ARRAY_LEN(k->index);
+}
+
 struct amqp_parked *amqp_parks_find(const struct amqp_parks *k, uint32_t partition, uint64_t queue_id)
 {
-    LIST_FOREACH (n, &k->all) {
-        struct amqp_parked *p = LIST_ENTRY(n, struct amqp_parked, node);
+    struct amqp_parked *p = k->index[index_slot(k, partition, queue_id)];
 
-        if (p->partition == partition && p->queue_id == queue_id)
-            return p;
-    }
-    return NULL;
+    while (p != NULL && (p->partition != partition || p->queue_id != queue_id))
+        p = p->index_next;
+    return p;
 }
 
 struct amqp_parked *amqp_parks_add(struct amqp_parks *k, uint32_t partition, uint64_t queue_id)
@@ -282,12 +315,24 @@ struct amqp_parked *amqp_parks_add(struct amqp_parks *k, uint32_t partition, uin
     list_init(&p->consumers);
     list_init(&p->jobs);
     list_push_back(&k->all, &p->node);
+    p->index_next = k->index[index_slot(k, partition, queue_id)];
+    k->index[index_slot(k, partition, queue_id)] = p;
     return p;
+}
+
+void amqp_parked_unlist(struct amqp_parked *p)
+{
+    struct amqp_parked **at = &p->parks->index[index_slot(p->parks, p->partition, p->queue_id)];
+
+    while (*at != p)
+        at = &(*at)->index_next;
+    *at = p->index_next;
+    list_remove(&p->node);
 }
 
 void amqp_parked_free(struct amqp_parked *p)
 {
-    list_remove(&p->node);
+    amqp_parked_unlist(p);
     mem_free(p);
 }
 

@@ -6,10 +6,12 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/inline_mail.h"
+#include "log/creation.h"
 #include "partition/former_lease.h"
 #include "partition/private.h"
 #include "queue/auto_delete_grace_period.h"
 #include "queue/former_leader.h"
+#include "queue/opening.h"
 
 struct background {
     struct bg_job bg;
@@ -139,6 +141,60 @@ static void opened(void *arg)
     partition_unpark_opened(((struct partition_queues *)arg)->partition);
 }
 
+/* ---- new logs ---- */
+
+struct queue_creation {
+    struct log_creation creation;
+    struct partition_queues *queues;
+};
+
+struct wakeup {
+    struct bg_job bg;
+    struct partition_queues *queues;
+};
+
+/* Under the lock, so that nobody is between the check of a log and parking. */
+static void wake_publishers(struct bg_job *bg)
+{
+    struct wakeup *w = CONTAINER_OF(bg, struct wakeup, bg);
+    struct partition_queues *pq = w->queues;
+    struct partition_guard g;
+
+    mem_free(w);
+    partition_enter_background(pq->partition, PARTITION_NO_KEYS, &g);
+    (void)atomic_exchange(&pq->wakeup_submitted, false);
+    partition_unpark_opened(pq->partition);
+    (void)partition_leave(&g);
+    atomic_fetch_sub(&pq->busy, 1);
+}
+
+static void log_created(struct log_creation *c)
+{
+    struct queue_creation *qc = CONTAINER_OF(c, struct queue_creation, creation);
+    struct partition_queues *pq = qc->queues;
+    struct wakeup *w;
+
+    mem_free(qc);
+    if (atomic_exchange(&pq->wakeup_submitted, true)) {
+        atomic_fetch_sub(&pq->busy, 1);
+        return;
+    }
+    w = mem_zalloc(sizeof(*w));
+    w->bg.run = wake_publishers;
+    w->queues = pq;
+    bg_submit(pq->workers, BG_FREE, &w->bg);
+}
+
+static void create_log(void *arg, struct log *l)
+{
+    struct queue_creation *qc = mem_zalloc(sizeof(*qc));
+
+    qc->creation.done = log_created;
+    qc->queues = arg;
+    atomic_fetch_add(&qc->queues->busy, 1);
+    log_create(l, LOG_CREATE_LEADER, &qc->creation);
+}
+
 void partition_queues_init(struct partition_queues *pq, struct partition *p,
                            const struct partitions_options *options)
 {
@@ -170,6 +226,7 @@ void partition_queues_init(struct partition_queues *pq, struct partition *p,
     atomic_init(&pq->busy, 0);
     pq->table = queue_table_new(&o);
     queue_table_set_former_leader(pq->table, former_lease_ms);
+    queue_table_set_log_creator(pq->table, create_log);
 }
 
 bool partition_queues_tick(struct partition_queues *pq, int64_t now_ms)

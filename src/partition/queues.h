@@ -24,6 +24,7 @@ struct partition_queues {
     struct mail hw_mail; /* high watermarks moved that consumers wait for */
     struct partition_park hw_park;
     _Atomic bool hw_posted, hw_missed;
+    _Atomic bool wakeup_submitted; /* for publishers that wait for new logs */
     _Atomic uint32_t busy; /* background jobs that have not ended */
 };
 

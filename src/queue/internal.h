@@ -106,6 +106,7 @@ struct queue {
     bool written_lately : 1; /* since queue_reclaim last looked */
     uint8_t deletion : 2;      /* enum queue_deletion */
     bool deletion_overdue : 1; /* it has been closed for QUEUE_END_AGAIN_S */
+    bool log_requested : 1;    /* the creation of its log was started (opening.h) */
     bool deletion_polls : 1;   /* the next tick wakes the callers of queue_close_if */
     _Atomic bool stop;  /* ... give up */
     bool unclaimed;     /* clients may hold deliveries of a former leader, and have not told yet */
@@ -237,6 +238,10 @@ struct queue_table {
     struct list hw_news;   /* queues whose high watermark moved */
     bool hw_told;          /* the host knows */
     struct list openings;  /* of struct queue_opening: under way, or failed a moment ago */
+    struct queue_opening **opening_index; /* owned: hash chains of them; NULL while there is none */
+    struct list openings_waiting;         /* of them: for the next batch */
+    bool opens_batch;                     /* the job of a batch is under way */
+    void (*create_log)(void *arg, struct log *l); /* may be NULL */
     struct mutex opening_mutex; /* a leaf: the states of openings */
     pthread_cond_t opening_ran;
     struct mutex follow_mutex; /* a leaf */

@@ -9,3 +9,4 @@ libqueue_a_SOURCES += %D%/erase.h
 libqueue_a_SOURCES += %D%/former_leader.h
 libqueue_a_SOURCES += %D%/deletion.c %D%/deletion.h
 libqueue_a_SOURCES += %D%/offline_replay.c %D%/offline_replay.h
+libqueue_a_SOURCES += %D%/opening.h

@@ -8,13 +8,20 @@
  *     done                      under the lock again: the queue enters the table, or its error is told to who asks within a second; who waited is woken
  *     cancelled                 the queue was deleted, or leadership lost: the thread is told to stop and waited for, at most one read and the replay of it; what it read is thrown away
  *
- * A short log is opened at once: the way to another thread and back would take longer.
+ * Workers and data threads open short logs in the background too (opening.h), because a broadcast opens thousands.
+ * One job of a table at a time opens a batch of them, and passes each long log on to a job of its own. For other
+ * callers a short log is opened at once.
  *
  * Nobody asks again for a queue that acts alone, so its failed opening is repeated by the table's tick. */
+#include "queue/opening.h"
+
+#include "log/creation.h"
 #include "queue/auto_delete_grace_period.h"
 #include "queue/internal.h"
 
 #define FAILED_MS 1000
+#define BATCH_QUEUES 32
+#define INDEX_BUCKETS 512
 
 struct queue_opening {
     struct queue_job job;
@@ -28,17 +35,61 @@ struct queue_opening {
     int64_t failed_ms; /* when it failed; 0: under way */
     struct queue_spec spec;
     bool again;
+    bool to_publish;
+    struct list waiting;              /* table->openings_waiting */
+    struct queue_opening *index_next; /* table->opening_index, by spec.id */
 };
+
+struct opening_batch {
+    struct queue_job job;
+    struct queue_table *table;
+    unsigned count;
+    struct queue_opening *openings[BATCH_QUEUES];
+};
+
+static struct queue_opening **bucket_of(const struct queue_table *t, uint64_t id)
+{
+    return &t->opening_index[(id * 0x9e3779b97f4a7c15ull >> 32) % INDEX_BUCKETS];
+}
 
 static struct queue_opening *find(const struct queue_table *t, uint64_t id)
 {
-    LIST_FOREACH (n, &t->openings) {
-        struct queue_opening *o = LIST_ENTRY(n, struct queue_opening, node);
+    struct queue_opening *o = t->opening_index == NULL ? NULL : *bucket_of(t, id);
 
-        if (o->id == id)
-            return o;
+    while (o != NULL && o->id != id)
+        o = o->index_next;
+    return o;
+}
+
+static struct queue_opening *add(struct queue_table *t, const struct queue_spec *spec)
+{
+    struct queue_opening *o = mem_zalloc(sizeof(*o));
+
+    if (t->opening_index == NULL)
+        t->opening_index = mem_calloc(INDEX_BUCKETS, sizeof(*t->opening_index));
+    o->table = t;
+    o->id = spec->id;
+    o->spec = *spec;
+    o->index_next = *bucket_of(t, o->id);
+    *bucket_of(t, o->id) = o;
+    list_push_back(&t->openings, &o->node);
+    return o;
+}
+
+static void drop(struct queue_opening *o)
+{
+    struct queue_table *t = o->table;
+    struct queue_opening **at = bucket_of(t, o->spec.id);
+
+    while (*at != o)
+        at = &(*at)->index_next;
+    *at = o->index_next;
+    list_remove(&o->node);
+    mem_free(o);
+    if (list_empty(&t->openings)) {
+        mem_free(t->opening_index);
+        t->opening_index = NULL;
     }
-    return NULL;
 }
 
 bool queue_is_opening(const struct queue_table *t, uint64_t id)
@@ -84,58 +135,84 @@ static void note_failure(struct queue_opening *o, int err)
         queue_tick_by(o->table, o->failed_ms + FAILED_MS);
 }
 
-static void run(struct queue_job *job)
+static int open_log(struct queue *q)
 {
-    struct queue_opening *o = CONTAINER_OF(job, struct queue_opening, job);
+    const struct queue_table *t = q->table;
+    char dir[64];
+    struct log_options lo = {.kind = LOG_QUEUE,
+                             .dir = dir,
+                             .log_id = q->spec.id,
+                             .memory = !q->on_disk,
+                             .segment_bytes = q->on_disk ? t->options.segment_bytes : 0};
+
+    queue_dir(t, q->spec.id, dir, sizeof(dir));
+    return log_open(t->options.store, &lo, &q->log);
+}
+
+/* Known without reading a file. */
+static bool is_short(const struct queue *q)
+{
+    return log_is_ready(q->log) && log_bytes(q->log) <= q->table->options.open_at_once_bytes;
+}
+
+/* Without the lock. With `only_short`, the opening of a long log goes back to OPENING_WAITS. */
+static void read_queue(struct queue_opening *o, bool only_short)
+{
     struct queue_table *t = o->table;
+    bool runs, waits = false;
     int err = ERR_CANCELLED;
 
     mutex_lock(&t->opening_mutex);
-    if (!o->stop)
+    runs = !o->stop;
+    if (runs)
         o->state = OPENING_RUNS;
     mutex_unlock(&t->opening_mutex);
-    if (o->state == OPENING_RUNS)
-        err = queue_recover(o->q);
+    if (runs) {
+        err = o->q->log == NULL ? open_log(o->q) : 0;
+        waits = err == 0 && only_short && !is_short(o->q);
+        if (err == 0 && !waits)
+            err = queue_recover(o->q);
+    }
     mutex_lock(&t->opening_mutex);
     o->err = err;
-    o->state = OPENING_RAN;
+    o->state = waits ? OPENING_WAITS : OPENING_RAN;
     pthread_cond_broadcast(&t->opening_ran);
     mutex_unlock(&t->opening_mutex);
+}
+
+/* False: it was cancelled, and its waiters were woken then. */
+static bool finish(struct queue_opening *o)
+{
+    struct queue *q = o->q;
+
+    o->q = NULL;
+    if (q != NULL)
+        o->err = settle(q, o->err);
+    if (q != NULL && o->err == 0 && o->to_publish)
+        (void)queue_prepare_log(q);
+    if (q == NULL || o->err == 0)
+        drop(o);
+    else
+        note_failure(o, o->err);
+    return q != NULL;
+}
+
+static void run(struct queue_job *job)
+{
+    read_queue(CONTAINER_OF(job, struct queue_opening, job), false);
 }
 
 static void done(struct queue_job *job)
 {
     struct queue_opening *o = CONTAINER_OF(job, struct queue_opening, job);
     struct queue_table *t = o->table;
-    bool cancelled = o->q == NULL;
 
     t->jobs--;
-    if (!cancelled) {
-        o->err = settle(o->q, o->err);
-        o->q = NULL;
-    }
-    if (cancelled || o->err == 0) {
-        list_remove(&o->node);
-        mem_free(o);
-    } else {
-        note_failure(o, o->err);
-    }
-    if (!cancelled && t->options.opened != NULL)
+    if (finish(o) && t->options.opened != NULL)
         t->options.opened(t->options.arg);
 }
 
-static struct queue_opening *add(struct queue_table *t, const struct queue_spec *spec)
-{
-    struct queue_opening *o = mem_zalloc(sizeof(*o));
-
-    o->table = t;
-    o->id = spec->id;
-    o->spec = *spec;
-    list_push_back(&t->openings, &o->node);
-    return o;
-}
-
-static void start(struct queue_table *t, struct queue *q)
+static struct queue_opening *begin(struct queue_table *t, struct queue *q)
 {
     struct queue_opening *o = add(t, &q->spec);
 
@@ -143,13 +220,56 @@ static void start(struct queue_table *t, struct queue *q)
     o->job.run = run;
     o->job.done = done;
     o->q = q;
-    queue_submit(t, &o->job);
+    return o;
 }
 
-/* Known without reading a file. */
-static bool is_short(const struct queue *q)
+static void run_batch(struct queue_job *job)
 {
-    return log_is_ready(q->log) && log_bytes(q->log) <= q->table->options.open_at_once_bytes;
+    struct opening_batch *b = CONTAINER_OF(job, struct opening_batch, job);
+
+    for (unsigned i = 0; i < b->count; i++)
+        read_queue(b->openings[i], true);
+}
+
+static void start_batch(struct queue_table *t);
+
+static void batch_done(struct queue_job *job)
+{
+    struct opening_batch *b = CONTAINER_OF(job, struct opening_batch, job);
+    struct queue_table *t = b->table;
+    bool any = false;
+
+    t->jobs--;
+    for (unsigned i = 0; i < b->count; i++) {
+        struct queue_opening *o = b->openings[i];
+
+        if (o->q != NULL && o->state == OPENING_WAITS)
+            queue_submit(t, &o->job);
+        else
+            any |= finish(o);
+    }
+    mem_free(b);
+    t->opens_batch = false;
+    start_batch(t);
+    if (any && t->options.opened != NULL)
+        t->options.opened(t->options.arg);
+}
+
+static void start_batch(struct queue_table *t)
+{
+    struct opening_batch *b;
+    struct list *n;
+
+    if (t->opens_batch || list_empty(&t->openings_waiting))
+        return;
+    b = mem_zalloc(sizeof(*b));
+    b->job.run = run_batch;
+    b->job.done = batch_done;
+    b->table = t;
+    while (b->count < BATCH_QUEUES && (n = list_pop_front(&t->openings_waiting)) != NULL)
+        b->openings[b->count++] = LIST_ENTRY(n, struct queue_opening, waiting);
+    t->opens_batch = true;
+    queue_submit(t, &b->job);
 }
 
 /* Clients may still hold deliveries of a queue in memory that a crash has emptied, and name them by their offsets.
@@ -166,12 +286,13 @@ static int begin_in_memory(struct queue *q)
     return q->began_at == 0 ? 0 : log_restart_at(q->log, q->began_at);
 }
 
-int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now_ms, struct queue **ret)
+enum open_mode { SHORT_AT_ONCE, LATER, LATER_TO_PUBLISH };
+
+static int open_queue(struct queue_table *t, const struct queue_spec *spec, enum open_mode mode, int64_t now_ms,
+                      struct queue **ret)
 {
     struct queue *q = queue_find(t, spec->id);
     struct queue_opening *o;
-    struct log_options lo = {.kind = LOG_QUEUE, .log_id = spec->id};
-    char dir[64];
     int err;
 
     queue_see_time(t, now_ms);
@@ -179,7 +300,7 @@ int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now
         *ret = q;
         return 0;
     }
-    o = list_empty(&t->openings) ? NULL : find(t, spec->id);
+    o = find(t, spec->id);
     if (o != NULL && o->failed_ms == 0)
         return ERR_AGAIN;
     if (o != NULL && o->err != 0 && t->now_ms < o->failed_ms + FAILED_MS) {
@@ -188,10 +309,8 @@ int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now
         queue_tick_by(t, o->failed_ms + FAILED_MS);
         return o->err;
     }
-    if (o != NULL) {
-        list_remove(&o->node);
-        mem_free(o);
-    }
+    if (o != NULL)
+        drop(o);
     q = queue_new(t, spec);
     err = queue_unshelve(q);
     if (err == 0) {
@@ -202,13 +321,16 @@ int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now
         discard(q);
         q = queue_new(t, spec);
     }
-    queue_dir(t, spec->id, dir, sizeof(dir));
-    lo.dir = dir;
-    lo.memory = !q->on_disk;
-    lo.segment_bytes = q->on_disk ? t->options.segment_bytes : 0;
-    err = log_open(t->options.store, &lo, &q->log);
+    if (mode != SHORT_AT_ONCE && q->on_disk && t->options.background != NULL) {
+        o = begin(t, q);
+        o->to_publish = mode == LATER_TO_PUBLISH;
+        list_push_back(&t->openings_waiting, &o->waiting);
+        start_batch(t);
+        return ERR_AGAIN;
+    }
+    err = open_log(q);
     if (err == 0 && q->on_disk && t->options.background != NULL && !is_short(q)) {
-        start(t, q);
+        queue_submit(t, &begin(t, q)->job);
         return ERR_AGAIN;
     }
     if (err == 0 && q->on_disk)
@@ -221,6 +343,34 @@ int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now
     if (is_tried_again(spec, err))
         note_failure(add(t, spec), err);
     return err;
+}
+
+int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now_ms, struct queue **ret)
+{
+    return open_queue(t, spec, SHORT_AT_ONCE, now_ms, ret);
+}
+
+int queue_open_later(struct queue_table *t, const struct queue_spec *spec, bool to_publish, int64_t now_ms,
+                     struct queue **ret)
+{
+    return open_queue(t, spec, to_publish ? LATER_TO_PUBLISH : LATER, now_ms, ret);
+}
+
+void queue_table_set_log_creator(struct queue_table *t, void (*create)(void *arg, struct log *l))
+{
+    t->create_log = create;
+}
+
+int queue_prepare_log(struct queue *q)
+{
+    struct queue_table *t = q->table;
+
+    if (GM_LIKELY(!log_needs_files(q->log)) || t->create_log == NULL)
+        return 0;
+    if (!q->log_requested)
+        t->create_log(t->options.arg, q->log);
+    q->log_requested = true;
+    return ERR_AGAIN;
 }
 
 void queue_openings_tick(struct queue_table *t)
@@ -255,8 +405,7 @@ static void cancel(struct queue_opening *o)
 static bool forget(struct queue_opening *o)
 {
     if (o->failed_ms != 0) {
-        list_remove(&o->node);
-        mem_free(o);
+        drop(o);
         return false;
     }
     if (o->q == NULL)
@@ -292,8 +441,7 @@ void queue_openings_free(struct queue_table *t)
         struct queue_opening *o = LIST_ENTRY(n, struct queue_opening, node);
 
         CHECK(o->failed_ms != 0);
-        list_remove(&o->node);
-        mem_free(o);
+        drop(o);
     }
 }
 

@@ -33,6 +33,7 @@ struct queue_table *queue_table_new(const struct queue_table_options *options)
     mutex_init(&t->hw_mutex);
     list_init(&t->hw_news);
     list_init(&t->openings);
+    list_init(&t->openings_waiting);
     list_init(&t->followed);
     list_init(&t->shelf);
     mutex_init(&t->shelf_mutex);
