@@ -588,6 +588,19 @@ static bool all_done(const struct amqp_batch *b, const struct amqp_batch_part *p
     return true;
 }
 
+/* Starts opening the next queues of a chain of ops, so that their logs are created in one batch. */
+static void prepare_queues(struct amqp_session *s, const struct amqp_batch *b, uint32_t from, struct queue_table *t)
+{
+    enum { QUEUES_AHEAD = 128 };
+
+    for (uint32_t i = from, queues = 0; i != 0 && queues < QUEUES_AHEAD; i = b->ops[i].next) {
+        if (b->ops[i].kind != AMQP_OP_PUBLISH || b->ops[i].next == 0 || b->ops[b->ops[i].next].queue_id != b->ops[i].queue_id)
+            queues++;
+        if (b->ops[i].kind == AMQP_OP_PUBLISH)
+            (void)amqp_queue_prepare(s->front, s->aw->worker, t, b->ops[i].queue_id, true);
+    }
+}
+
 /* Before anything of a part is executed: 0, or ERR_PARKED when a queue it publishes to is being opened or deleted. */
 static int await_queues(struct amqp_session *s, const struct amqp_batch *b, const struct amqp_batch_part *part, struct partition_guard *g)
 {
@@ -599,8 +612,11 @@ static int await_queues(struct amqp_session *s, const struct amqp_batch *b, cons
         if (op->kind != AMQP_OP_PUBLISH || op->queue_id == last_id)
             continue;
         last_id = op->queue_id;
-        if (GM_UNLIKELY(amqp_session_await_opening(s, last_id, g) != 0))
-            return ERR_PARKED;
+        if (GM_UNLIKELY(amqp_session_must_await(s, partition_queues(g->p), last_id, true))) {
+            prepare_queues(s, b, i, partition_queues(g->p));
+            prepare_queues(s, b, part->rest, partition_queues(g->p));
+            return amqp_session_await_queue(s, g);
+        }
         if (!part->mixed)
             break;
     }

@@ -46,7 +46,7 @@ static void retry(struct worker *w, struct partition_park *park)
     struct amqp_serve *v = CONTAINER_OF(p->parks, struct amqp_serve, parks);
     struct list *n;
 
-    list_remove(&p->node);
+    amqp_parked_unlist(p);
     list_splice(&v->ready, &p->consumers);
     worker_hook_once(w, &v->hook);
     while ((n = list_pop_front(&p->jobs)) != NULL) {
@@ -731,9 +731,7 @@ static void park_job(struct amqp_parked *parked, struct bus_request *r, uint32_t
 /* Entered. True: the request's queue is being opened, and it waits for that. */
 static bool waits_for_opening(struct ask *a, struct amqp_parked **ret)
 {
-    int err;
-
-    if (amqp_queue_open(a->v->front, a->v->worker, partition_queues(a->g.p), a->head.queue_id, &err) != NULL || err != ERR_AGAIN)
+    if (amqp_queue_prepare(a->v->front, a->v->worker, partition_queues(a->g.p), a->head.queue_id, a->type == BUS_QUEUE_PUBLISH) == 0)
         return false;
     *ret = amqp_parks_add(&a->v->parks, a->head.partition, a->head.queue_id);
     partition_park_opening(&a->g, &(*ret)->park);

@@ -60,7 +60,8 @@ int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct
     err = amqp_letters_enter(f, target->partition, target->exclusive, &g);
     if (err != 0)
         return err;
-    q = amqp_queue_open(f, w, partition_queues(g.p), target->id, &err);
+    err = amqp_queue_prepare(f, w, partition_queues(g.p), target->id, true);
+    q = err != 0 ? NULL : amqp_queue_open(f, w, partition_queues(g.p), target->id, &err);
     if (q != NULL && topo_queue_is_on_disk(target) && !partition_quorum_ok(g.p))
         err = ERR_NO_REPLICAS;
     if (err == 0)

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "cluster/bus/shards.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "log/creation.h"
 #include "metrics/metrics.h"
 #include "partition/purpose.h"
 #include "protocols/amqp/streams/stream_private.h"
@@ -32,6 +33,7 @@ struct stream_job {
     struct stream_waiter waiter;
     uint64_t until_us; /* of waiting for records */
     struct bg_job bg;
+    struct log_creation creation;
     int err; /* of what ran in the background */
     struct log_commit commit;
     bool committing;
@@ -310,6 +312,17 @@ static void open_done(struct bg_job *bg)
         wake(j);
 }
 
+static void log_created(struct log_creation *c)
+{
+    wake(CONTAINER_OF(c, struct stream_job, creation));
+}
+
+static void create_log(struct stream_job *j)
+{
+    j->creation.done = log_created;
+    log_create(stream_log(j->stream), LOG_CREATE_LEADER, &j->creation);
+}
+
 static bool has_enough_replicas(const struct topology *v, const struct topo_topic *t, struct partition *p)
 {
     const struct topo_partition *record = topo_partition_at(v, partition_index(p));
@@ -360,6 +373,8 @@ static void run(struct worker *w, struct mail *m)
         answer(j, err);
     else if (j->stream == NULL)
         in_background(j, BG_FREE, open_run, open_done);
+    else if (j->type == BUS_STREAM_APPEND && log_needs_files(stream_log(j->stream)))
+        create_log(j);
     else if (j->type == BUS_STREAM_APPEND)
         on_append(j);
     else if (j->type == BUS_STREAM_READ)
