@@ -161,7 +161,7 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
         if (refusal != 0)
             part->code = refusal;
         else
-            part->stream = kafka_stream_of(s, t, part->index, open, &part->code);
+            part->stream = kafka_stream_to_append(s, t, part->index, open, &part->code);
         if (part->code == KAFKA_ERR_POLICY_VIOLATION && partitions_are_standby(s->front->options.partitions))
             part->why = err_text(ERR_STANDBY);
         if (part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && part->t != NULL && kafka_wait_handover(s, topo_topic_home(t, (uint32_t)part->index)) != 0)

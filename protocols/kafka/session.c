@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "io/listener.h"
 #include "io/protocol_mismatch.h"
+#include "log/creation.h"
 
 enum { REQUEST_MAX_BEFORE_LOGIN = 64 << 10 };
 
@@ -209,6 +210,15 @@ struct kafka_open {
     unsigned count, cap;
     _Atomic bool given_up; /* the connection went: the rest need not be opened */
     int err;
+    bool creates_logs;
+    _Atomic unsigned unfinished; /* the job, and the creations that it has started */
+    struct worker *worker;
+    struct mail finished;
+};
+
+struct topic_creation {
+    struct log_creation creation;
+    struct kafka_open *open;
 };
 
 struct kafka_open *kafka_open_add(struct kafka_open *o, const struct stream_place *place)
@@ -224,6 +234,31 @@ struct kafka_open *kafka_open_add(struct kafka_open *o, const struct stream_plac
     return o;
 }
 
+void kafka_open_create_logs(struct kafka_open *o)
+{
+    o->creates_logs = true;
+}
+
+static void log_created(struct log_creation *c)
+{
+    struct topic_creation *tc = CONTAINER_OF(c, struct topic_creation, creation);
+    struct kafka_open *o = tc->open;
+
+    mem_free(tc);
+    if (--o->unfinished == 0)
+        worker_post(o->worker, &o->finished);
+}
+
+static void create_log(struct kafka_open *o, struct log *l)
+{
+    struct topic_creation *tc = mem_zalloc(sizeof(*tc));
+
+    tc->creation.done = log_created;
+    tc->open = o;
+    o->unfinished++;
+    log_create(l, LOG_CREATE_LEADER, &tc->creation);
+}
+
 static void open_run(struct bg_job *job)
 {
     struct kafka_open *o = CONTAINER_OF(job, struct kafka_open, job);
@@ -234,6 +269,8 @@ static void open_run(struct bg_job *job)
 
         if (err == 0) {
             stream_refresh_stable(st); /* a follower's log may have grown meanwhile */
+            if (o->creates_logs && log_needs_files(stream_log(st)))
+                create_log(o, stream_log(st));
             stream_unref(st);
             continue;
         }
@@ -258,12 +295,21 @@ static void open_gone(struct kafka_async *a)
     CONTAINER_OF(a, struct kafka_open, async)->given_up = true;
 }
 
+static void open_finished(struct worker *w, struct mail *m)
+{
+    struct kafka_open *o = CONTAINER_OF(m, struct kafka_open, finished);
+
+    (void)w;
+    kafka_retry(&o->async, o->err);
+    kafka_open_drop(o);
+}
+
 static void open_done(struct bg_job *job)
 {
     struct kafka_open *o = CONTAINER_OF(job, struct kafka_open, job);
 
-    kafka_retry(&o->async, o->err);
-    kafka_open_drop(o);
+    if (--o->unfinished == 0)
+        open_finished(o->worker, &o->finished);
 }
 
 int kafka_open_start(struct kafka_session *s, struct kafka_open *o)
@@ -271,7 +317,9 @@ int kafka_open_start(struct kafka_session *s, struct kafka_open *o)
     kafka_retry_later(s, &o->async);
     o->async.gone = open_gone;
     o->streams = s->front->options.streams;
-    o->job.reply_to = s->conn->worker;
+    o->job.reply_to = o->worker = s->conn->worker;
+    o->unfinished = 1;
+    o->finished.deliver = open_finished;
     o->job.run = open_run;
     o->job.done = open_done;
     bg_submit(s->front->options.workers, BG_FREE, &o->job);

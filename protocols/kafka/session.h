@@ -266,6 +266,7 @@ void kafka_retry(struct kafka_async *a, int err);
 struct kafka_open;
 struct kafka_open *kafka_open_add(struct kafka_open *o,
                                   const struct stream_place *place); /* o NULL: a new one */
+void kafka_open_create_logs(struct kafka_open *o); /* for appends: new logs also get their files */
 int kafka_open_start(struct kafka_session *s, struct kafka_open *o); /* KAFKA_RETRY */
 void kafka_open_drop(struct kafka_open *o);
 
@@ -283,6 +284,9 @@ struct stream_place kafka_stream_place(const struct kafka_front *f, uint64_t top
  * *open because it has to be opened first. */
 struct stream *kafka_stream_of(struct kafka_session *s, const struct topo_topic *t, int32_t index,
                                struct kafka_open **open, int16_t *ret_code);
+/* The same for appending: the files of a new log are created first. */
+struct stream *kafka_stream_to_append(struct kafka_session *s, const struct topo_topic *t, int32_t index,
+                                      struct kafka_open **open, int16_t *ret_code);
 /* The same for reading: of a follower too. */
 struct stream *kafka_stream_to_read(struct kafka_session *s, const struct topo_topic *t, int32_t index,
                                     struct kafka_open **open, int16_t *ret_code);

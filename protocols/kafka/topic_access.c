@@ -13,6 +13,7 @@
 #include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
+#include "log/creation.h"
 
 /* Kafka's rule: 1 to 249 of [a-zA-Z0-9._-], neither "." nor "..". */
 bool kafka_topic_name_ok(struct slice name)
@@ -99,6 +100,24 @@ struct stream *kafka_stream_of(struct kafka_session *s, const struct topo_topic 
 {
     *ret_code = KAFKA_ERR_POLICY_VIOLATION;
     return topo_is_standby(kafka_view(s)) ? NULL : stream_for(s, t, index, false, open, ret_code);
+}
+
+struct stream *kafka_stream_to_append(struct kafka_session *s, const struct topo_topic *t, int32_t index,
+                                      struct kafka_open **open, int16_t *ret_code)
+{
+    struct stream *st = kafka_stream_of(s, t, index, open, ret_code);
+
+    if (st != NULL && !s->retried && GM_UNLIKELY(log_needs_files(stream_log(st)))) {
+        struct stream_place place =
+            kafka_stream_place(s->front, t->id, t->name, (uint32_t)index, topo_topic_segment_bytes(t));
+
+        *open = kafka_open_add(*open, &place);
+        stream_unref(st);
+        st = NULL;
+    }
+    if (*open != NULL)
+        kafka_open_create_logs(*open);
+    return st;
 }
 
 struct stream *kafka_stream_to_describe(struct kafka_session *s, const struct topo_topic *t, int32_t index,
