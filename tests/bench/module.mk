@@ -66,7 +66,7 @@ check_PROGRAMS += bench-exchanges
 bench_exchanges_SOURCES = %D%/amqp_exchange_routing.c
 bench_exchanges_LDADD = libamqp.a $(bench_routing_LDADD)
 
-EXTRA_DIST += %D%/idle_connections_latency.py %D%/serial_share.py
+EXTRA_DIST += %D%/broadcast_latency.py %D%/idle_connections_latency.py %D%/serial_share.py
 
 # The routing look-up by itself: bench-routing [partitions].
 check_PROGRAMS += bench-routing

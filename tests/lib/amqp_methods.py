@@ -55,3 +55,14 @@ def count(c, queue):
 def bind(c, queue, source, key="", arguments=b""):
     c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(arguments))
     c.expect(50, 21)
+
+
+def bind_durable_queues(clients, source, count, key=""):
+    """Declares the queues q0, q1 and so on. Each declaration waits for an fsync, which many clients share."""
+    durable_no_wait = bytes([2 | 16])
+    for i in range(count):
+        c, name = clients[i % len(clients)], shortstr(f"q{i}")
+        c.method(1, 50, 10, b"\0\0" + name + durable_no_wait + longstr(b""))
+        c.method(1, 50, 20, b"\0\0" + name + shortstr(source) + shortstr(key) + b"\1" + longstr(b""))
+    for c in clients:
+        c.sync()
