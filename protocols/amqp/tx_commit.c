@@ -151,6 +151,7 @@ static int precheck(struct amqp_channel *ch)
         const struct tx_need *all = (const struct tx_need *)needs.data;
         size_t n = needs.len / sizeof(*all);
 
+        s->method = AMQP_ID_tx_commit;
         ch->tx->whole = remote ? 0 : only_queue(ch, all, n);
         for (size_t i = 0, k; i < n && err == 0; i = k) {
             const struct topo_queue *tq = topo_queue_by_id(amqp_session_view(s), all[i].queue_id);
