@@ -764,7 +764,8 @@ void fetcher_take_log(struct fetcher *f, const struct fetch_log *a)
         return;
     if (part->following != f || part->role != PARTITION_FOLLOWER || part->epoch != a->epoch || part->working == WORK_STEP || part->step_wanted)
         return; /* R14 */
-    partition_leader_heard(part->p);
+    if (f->taking) /* a held response is older */
+        partition_leader_heard(part->p);
     l = rlog_get(part, &a->key);
     l->fsync_to = MAX_OF(l->fsync_to, a->fsync_to);
     l->pipelined |= f->taking_interim && a->key.kind == LOG_MAIN;

@@ -286,7 +286,7 @@ static bool leaves_commit_to_successor(const struct rlog *l)
 }
 
 /* A failed log cannot be drained, and the successor of a handover asks no other replica for its tail. */
-static bool successor_lacks_committed(const struct rlog *l)
+static bool successor_lacks_committed(struct rlog *l)
 {
     const struct rpart *part = l->part;
 

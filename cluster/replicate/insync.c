@@ -244,7 +244,7 @@ static uint64_t lag_max_us(const struct repl_shard *r)
     return (uint64_t)ALOADX(&r->o.replica_lag_max_ms) * 1000;
 }
 
-static bool is_lagging(const struct rlog *l, const struct rpos *pos)
+static bool is_lagging(struct rlog *l, const struct rpos *pos)
 {
     return pos != NULL && pos->behind && l->log != NULL && !rlog_is_of_deleted_object(l);
 }

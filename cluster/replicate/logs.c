@@ -229,11 +229,16 @@ int rlog_open(struct rlog *l)
 }
 
 /* Only the leader still has such a log, until its sweep or while it delivers the queue's dead letters. */
-bool rlog_is_of_deleted_object(const struct rlog *l)
+bool rlog_is_of_deleted_object(struct rlog *l)
 {
-    if (l->key.kind == LOG_TOPIC)
-        return record_topic(l->part->r, l->key.id) == NULL;
-    return l->key.kind == LOG_QUEUE && topo_queue_by_id(topology_view(l->part->r->o.topology), l->key.id) == NULL;
+    const struct topology *v = topology_view(l->part->r->o.topology);
+
+    if (l->key.kind == LOG_MAIN || (l->named_index != 0 && l->named_index == v->index))
+        return false; /* each tick asks this for every lagging log */
+    if (l->key.kind == LOG_TOPIC ? record_topic(l->part->r, l->key.id) == NULL : topo_queue_by_id(v, l->key.id) == NULL)
+        return true;
+    l->named_index = v->index;
+    return false;
 }
 
 static void rlog_positions_drop(struct rlog *l)

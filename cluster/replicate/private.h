@@ -254,6 +254,7 @@ struct rlog {
     bool is_wide;         /* its topic has many partitions */
     bool departed;        /* moved_logs.c is to release it */
     struct list unnamed;  /* in r->unnamed */
+    uint64_t named_index; /* of the last view that was found to have its queue or topic; 0: none */
     struct rpos *pos;     /* owned: one a follower; NULL when not leading */
     struct link_log *link; /* owned; may be NULL */
     /* following */
@@ -576,7 +577,7 @@ void rlog_flag(struct rlog *l); /* any thread: its shard looks at it again */
 void rlog_positions_reset(struct rlog *l); /* the followers changed, or leading began or ended */
 /* Frees `l` and returns its open log, or NULL, for another partition. */
 struct log *rlog_release(struct rlog *l);
-bool rlog_is_of_deleted_object(const struct rlog *l);
+bool rlog_is_of_deleted_object(struct rlog *l);
 void rlog_receive(struct rpart *part, const struct log_key *key);
 
 /* moved_logs.c */

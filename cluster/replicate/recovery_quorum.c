@@ -15,7 +15,7 @@ bool recovery_is_complete_here(const struct rpart *part)
     if (me < 0 || part->repair != NULL || partition_state(part->p) == PARTITION_FAILED)
         return false;
     LIST_FOREACH (node, &part->logs) {
-        const struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
 
         if (l->log != NULL && log_failed(l->log) != 0 && !rlog_is_of_deleted_object(l))
             return false;

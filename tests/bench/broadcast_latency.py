@@ -135,9 +135,9 @@ def main() -> int:
                 later.append(broadcast())
             phases["later"] = collect()
         left = sum(node.log().count("leaves the ISR") for node in nodes)
-    met = report(phases)
-    print(f"The first confirm took {first:.2f} s, and {len(later)} later ones {sum(later) / len(later):.2f} s each.")
-    print(f"Followers left the ISR {left} times. The target is a ratio of at most {TARGET}.")
+        met = report(phases)  # deleting the files can take minutes
+        print(f"The first confirm took {first:.2f} s, and later ones {sum(later) / len(later):.2f} s on average.")
+        print(f"Followers left the ISR {left} times. The target is a ratio of at most {TARGET}.", flush=True)
     return 0 if met and left == 0 else 1
 
 
