@@ -342,7 +342,7 @@ static void note_small(struct log *l)
         count = 0;
         hot_promote(l, 0);
     }
-    ASTOREX(&l->small_count, count);
+    ASTOREX(&l->small_count, (uint16_t)MIN_OF(count, (uint32_t)HOT_APPENDS));
 }
 
 static int make_room(struct log *l, size_t len, int64_t count)

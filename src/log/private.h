@@ -160,7 +160,8 @@ struct log {
     struct hot *hot;    /* under append_lock, changed under the stripe too */
     struct log_store *store;
     uint64_t segment_bytes;
-    uint32_t small_count; /* atomic: a round may clear it, and that may be lost */
+    uint16_t small_count; /* atomic: a round may clear it, and that may be lost */
+    uint16_t synced_tick; /* the sync thread's: when a round last had records of it (sync_backlog.c); 0: never */
     uint32_t small_since_ms;
     uint32_t index_pos;     /* position of the active segment's last index entry */
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
@@ -207,7 +208,6 @@ struct log {
     int64_t synced, synced_wanted; /* atomic; written under the wait mutex */
     int64_t quorum_limit;       /* atomic; written under the wait mutex. INT64_MAX: none */
 
-    uint32_t synced_ms; /* the sync thread's: when a round last had records of it; 0: never */
     uint32_t opens; /* under table_mutex */
     int refs; /* atomic: table, everybody who opened it, dirty stack, janitor, commits that wait */
     struct log *dirty_next;

@@ -485,7 +485,7 @@ static bool run_round(struct log_store *s, struct deferred_logs *deferred, struc
 
         r.records += records;
         if (records > 0)
-            it->log->synced_ms = (uint32_t)(r.began_us / 1000);
+            sync_backlog_note_synced(it->log, r.began_us);
         if (r.whole_files && !it->clean && !it->journaled)
             hot_note_syncfs(it->log, it->hot, records);
         ASTORE(&it->log->durable, it->end);

@@ -3,7 +3,8 @@
 #include "log/private.h"
 
 enum {
-    STEADY_MS = 100,          /* a log whose records were synced this recently is exempt */
+    TICK_US = 20000,          /* 16 bits of them wrap after 22 minutes, which exempts a log at worst */
+    STEADY_TICKS = 5,         /* a log whose records were synced this recently is exempt */
     COMMITS_US = 1000000,     /* without a request for so long, nobody waits and a round takes all */
     ROUND_US_PER_LOG = 32,    /* several times the CPU time for one log: a slow disk gets larger rounds */
     BYTES_PER_LOG = 16 << 10, /* these cost as much as one more log */
@@ -15,13 +16,18 @@ void log_set_bulk(struct log *l, bool bulk)
     ASTOREX(&l->bulk, bulk);
 }
 
+void sync_backlog_note_synced(struct log *l, uint64_t now_us)
+{
+    l->synced_tick = (uint16_t)(now_us / TICK_US);
+}
+
 bool sync_backlog_offer(struct sync_backlog *b, struct log *l, uint64_t now_us)
 {
     unsigned kind = l->kind == LOG_QUEUE ? 0 : 1;
 
     if (!ALOAD(&l->replicated) || (l->kind != LOG_QUEUE && !ALOADX(&l->bulk)))
         return false;
-    if (l->synced_ms != 0 && (uint32_t)(now_us / 1000) - l->synced_ms < STEADY_MS)
+    if (l->synced_tick != 0 && (uint16_t)(now_us / TICK_US - l->synced_tick) < STEADY_TICKS)
         return false;
     l->dirty_next = NULL;
     *(b->kinds[kind].first == NULL ? &b->kinds[kind].first : &b->kinds[kind].last->dirty_next) = l;

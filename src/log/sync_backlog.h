@@ -32,6 +32,7 @@ struct sync_backlog {
 /* Marks the log of a topic with many partitions. Any thread. */
 void log_set_bulk(struct log *l, bool bulk);
 
+void sync_backlog_note_synced(struct log *l, uint64_t now_us); /* a round had records of it */
 /* True: the backlog has taken the log and its reference. */
 bool sync_backlog_offer(struct sync_backlog *b, struct log *l, uint64_t now_us);
 /* The share of a round that begins now. `previous_us` is the duration of the last one. */
