@@ -36,11 +36,13 @@ bool sync_backlog_offer(struct sync_backlog *b, struct log *l, uint64_t now_us)
     return true;
 }
 
-size_t sync_backlog_share(const struct sync_backlog *b, uint64_t now_us, uint64_t previous_us)
+size_t sync_backlog_share(struct sync_backlog *b, uint64_t now_us, uint64_t previous_us)
 {
+    /* It rises slowly, or long rounds would raise the share and make the next ones longer. */
+    b->round_us = b->round_us == 0 ? previous_us : MIN_OF(previous_us, b->round_us + b->round_us / 256 + 1);
     if (b->commit_us == 0 || now_us - b->commit_us > COMMITS_US)
         return SIZE_MAX;
-    return MAX_OF((size_t)(previous_us / ROUND_US_PER_LOG), (size_t)SYNC_BACKLOG_SHARE_MIN);
+    return MAX_OF((size_t)(b->round_us / ROUND_US_PER_LOG), (size_t)SYNC_BACKLOG_SHARE_MIN);
 }
 
 struct log *sync_backlog_pop(struct sync_backlog *b, size_t *share)

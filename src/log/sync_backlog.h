@@ -27,6 +27,7 @@ struct sync_backlog {
     unsigned turn;
     size_t count;
     uint64_t commit_us; /* when a round was last requested */
+    uint64_t round_us;  /* the duration of a short round, which is mostly the disk's latency */
 };
 
 /* Marks the log of a topic with many partitions. Any thread. */
@@ -36,7 +37,7 @@ void sync_backlog_note_synced(struct log *l, uint64_t now_us); /* a round had re
 /* True: the backlog has taken the log and its reference. */
 bool sync_backlog_offer(struct sync_backlog *b, struct log *l, uint64_t now_us);
 /* The share of a round that begins now. `previous_us` is the duration of the last one. */
-size_t sync_backlog_share(const struct sync_backlog *b, uint64_t now_us, uint64_t previous_us);
+size_t sync_backlog_share(struct sync_backlog *b, uint64_t now_us, uint64_t previous_us);
 /* Returns the next log with its reference and reduces *share by its cost; NULL if either is used up. */
 struct log *sync_backlog_pop(struct sync_backlog *b, size_t *share);
 
