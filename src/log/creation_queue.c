@@ -102,7 +102,7 @@ static void submit(struct log_store *s)
 
     job->bg.run = run;
     job->store = s;
-    bg_submit(s->ws, BG_FREE, &job->bg);
+    bg_submit(s->ws, BG_OPEN, &job->bg);
 }
 
 void log_create(struct log *l, enum log_creation_class klass, struct log_creation *c)

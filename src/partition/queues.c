@@ -43,7 +43,7 @@ static void background(void *arg, struct queue_job *job)
     b->job = job;
     b->queues = pq;
     atomic_fetch_add(&pq->busy, 1);
-    bg_submit(pq->workers, BG_FREE, &b->bg);
+    bg_submit(pq->workers, BG_QUEUE, &b->bg);
 }
 
 static void ended(void *arg, uint64_t queue_id, enum queue_end reason)
@@ -182,7 +182,7 @@ static void log_created(struct log_creation *c)
     w = mem_zalloc(sizeof(*w));
     w->bg.run = wake_publishers;
     w->queues = pq;
-    bg_submit(pq->workers, BG_FREE, &w->bg);
+    bg_submit(pq->workers, BG_OPEN, &w->bg);
 }
 
 static void create_log(void *arg, struct log *l)
