@@ -1,5 +1,6 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
+#include "protocols/amqp/broadcast_pacing.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/deleted_target.h"
@@ -34,6 +35,7 @@ void amqp_batch_free(struct amqp_batch *b)
 {
     if (b == NULL)
         return;
+    amqp_pacing_free(b->pacing);
     if (b->shares)
         amqp_batch_unshare(b);
     for (uint32_t i = 0; i < b->body_count; i++)
@@ -53,6 +55,10 @@ static void batch_retire(struct amqp_session *s)
     struct amqp_batch *b = s->batch;
 
     s->batch = NULL;
+    if (GM_UNLIKELY(b->pacing != NULL)) {
+        amqp_pacing_free(b->pacing);
+        b->pacing = NULL;
+    }
     if (GM_UNLIKELY(b->shares))
         amqp_batch_unshare(b);
     for (uint32_t i = 0; i < b->body_count; i++)
@@ -166,6 +172,8 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
     b->unshared += b->publishes[item].sharers != 0;
     b->shares |= b->unshared != 0;
     b->confirming |= p->confirm != 0;
+    if (GM_UNLIKELY(route->count > AMQP_BROADCAST_QUEUES))
+        amqp_pacing_start(s);
     for (uint32_t i = 0; i < route->count; i++) {
         const struct amqp_target *t = &route->targets[i];
         struct amqp_batch_part *part;
@@ -767,6 +775,8 @@ int amqp_batch_flush(struct amqp_session *s)
     b->view = NULL;
     if (GM_UNLIKELY(b->was_deferred) && io_timer_active(&s->block.retry))
         return ERR_PARKED;
+    if (GM_UNLIKELY(b->pacing != NULL) && amqp_pacing_is_paused(b->pacing))
+        return ERR_PARKED;
     if (GM_UNLIKELY(b->aside != NULL) && !amqp_offload_end(b))
         return ERR_PARKED;
     if (GM_UNLIKELY(b->unshared != 0)) {
@@ -777,7 +787,7 @@ int amqp_batch_flush(struct amqp_session *s)
     while (b->done_parts < b->part_count) {
         struct amqp_batch_part *part = &b->parts[b->done_parts];
         struct partition_guard g;
-        bool led = true;
+        bool led = true, yields;
         int err;
 
         if (GM_UNLIKELY(part->first == 0)) /* nothing of it was deferred */
@@ -823,13 +833,20 @@ int amqp_batch_flush(struct amqp_session *s)
             goto next;
         }
         run_part(s, b, part, &g);
+        if (GM_UNLIKELY(b->pacing != NULL))
+            amqp_pacing_note_appends(s, part, partition_queues(g.p));
         err = partition_leave(&g);
         if (err < 0)
             part_failed(b, part, err);
     next:
         if (GM_UNLIKELY(b->forwards))
             amqp_remote_take_part(s, b, part);
-        if (next_stretch(b, &began_us)) {
+        yields = next_stretch(b, &began_us);
+        if (GM_UNLIKELY(b->pacing != NULL) && b->done_parts < b->part_count && amqp_pacing_pause(s)) {
+            batch_own(b);
+            return ERR_PARKED;
+        }
+        if (yields) {
             batch_own(b);
             amqp_session_rest(s);
             return ERR_PARKED;

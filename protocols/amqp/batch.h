@@ -109,6 +109,7 @@ struct amqp_batch {
     bool was_deferred;
     int shortage; /* why publishes are deferred; all later ones are, too. 0: none is */
     bool has_long; /* publishes of AMQP_LONG_BODY */
+    struct amqp_pacing *pacing; /* owned; NULL unless it is a broadcast (broadcast_pacing.h) */
     struct amqp_offload *aside; /* owned: what a background thread writes of it; NULL: nothing */
     bool shares;       /* has publishes with sharers */
     uint32_t unshared; /* of those, the ones whose bodies are yet to be stored */

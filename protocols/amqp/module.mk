@@ -26,6 +26,7 @@ libamqp_a_SOURCES = \
 	%D%/stats/sample_history.c %D%/stats/sample_history.h \
 	%D%/no_effect.c %D%/no_effect.def %D%/no_effect.h \
 	%D%/unacked.c
+libamqp_a_SOURCES += %D%/broadcast_pacing.c %D%/broadcast_pacing.h
 libamqp_a_SOURCES += %D%/session_principal.h
 libamqp_a_SOURCES += %D%/client/link.c %D%/client/link.h
 libamqp_a_SOURCES += %D%/queue_delete.c %D%/deleted_target.c %D%/deleted_target.h

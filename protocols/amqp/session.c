@@ -9,6 +9,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/backpressure/body_memory.h"
+#include "protocols/amqp/broadcast_pacing.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/channel_close.h"
@@ -462,6 +463,10 @@ void amqp_session_closed(struct conn *c, int reason)
     io_timer_stop(s->aw->worker, &s->beat);
     amqp_block_cancel_retry(s);
     partition_park_cancel(&s->park); /* a stopping node might never wake it */
+    if (s->batch != NULL) { /* nor run its timers */
+        amqp_pacing_free(s->batch->pacing);
+        s->batch->pacing = NULL;
+    }
     login_fini(&s->login);
     c->session = NULL;
     replication_window_fini(&s->replication);

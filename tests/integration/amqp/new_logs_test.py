@@ -13,6 +13,7 @@ from runner import run_tests, test
 from wire import Amqp, batch
 
 SHIM_PAGE = 4096
+ROUNDS = "gomsg_log_sync_rounds_total"
 
 
 class SlowMkdir:
@@ -83,6 +84,22 @@ def a_burst_of_new_logs_survives_a_kill():
         c = Amqp(node.ports["amqp"])
         assert publish(c, [2], "amq.fanout") == 0
         assert [count(c, f"q{i}") for i in range(queues)] == [3] * queues
+
+
+@test("default-acks")
+def a_broadcast_is_synced_slice_by_slice_and_outlives_its_connection():
+    queues = 640
+    with Node().start() as node:
+        bind_durable_queues([Amqp(node.ports["amqp"]) for _ in range(40)], "amq.fanout", queues)
+        c = Amqp(node.ports["amqp"])
+        assert publish(c, [0], "amq.fanout") == 0
+        rounds = node.metric(ROUNDS)
+        assert publish(c, [1], "amq.fanout") == 0
+        assert node.metric(ROUNDS) - rounds >= 3  # otherwise one, and perhaps a periodic one
+        c.publish("", b"m", exchange="amq.fanout")
+        c.close()
+        c = Amqp(node.ports["amqp"])
+        eventually(lambda: all(count(c, f"q{i}") == 3 for i in range(queues)))
 
 
 run_tests()
