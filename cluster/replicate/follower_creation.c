@@ -11,8 +11,8 @@ struct held_response {
     struct log_creation creation;
     struct mail mail;
     struct repl_shard *r;
-    struct rlog *log;         /* NULL: it was dropped meanwhile */
-    struct fetcher *fetcher;  /* borrowed until the shard is freed; NULL: nothing is held */
+    struct rlog *log;          /* NULL: it was dropped meanwhile */
+    struct fetcher *fetcher;   /* borrowed until the shard is freed; NULL: nothing is held */
     struct fetch_log response; /* its slices point into `bytes` */
     struct buf bytes;
 };
@@ -65,7 +65,8 @@ bool creation_holds(struct rlog *l, struct fetcher *f, const struct fetch_log *a
     struct held_response *h;
 
     if (l->held == NULL) {
-        if (l->key.kind == LOG_MAIN || (a->status != FETCH_DATA && a->status != FETCH_LONG) || !log_needs_files(l->log))
+        if (l->key.kind == LOG_MAIN || (a->status != FETCH_DATA && a->status != FETCH_LONG) ||
+            !log_needs_files(l->log))
             return false;
         start(l);
     }

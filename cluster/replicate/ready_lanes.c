@@ -11,8 +11,8 @@
 enum {
     STEADY_US = 100000,
     STEADY_SEEN_US = 1000000,
-    BULK_APPENDS = 32,   /* in one response, beside steady logs */
-    APPEND_COST = 8,     /* a watermark alone costs 1 */
+    BULK_APPENDS = 32, /* in one response, beside steady logs */
+    APPEND_COST = 8,   /* a watermark alone costs 1 */
     CREATING_MAX = 64,
     CREATING_US = 1000000, /* a follower never answers for a deleted object, so a place is freed after this */
 };

@@ -75,7 +75,8 @@ void amqp_pacing_start(struct amqp_session *s)
     begin_slice(p);
 }
 
-void amqp_pacing_note_appends(struct amqp_session *s, const struct amqp_batch_part *part, const struct queue_table *t)
+void amqp_pacing_note_appends(struct amqp_session *s, const struct amqp_batch_part *part,
+                              const struct queue_table *t)
 {
     const struct amqp_batch *b = s->batch;
     struct amqp_pacing *p = b->pacing;

@@ -19,7 +19,8 @@ struct queue_table;
 /* These are for the session's batch. */
 void amqp_pacing_start(struct amqp_session *s); /* unless it is paced already */
 /* Under the partition's lock, after a stretch was appended. */
-void amqp_pacing_note_appends(struct amqp_session *s, const struct amqp_batch_part *part, const struct queue_table *t);
+void amqp_pacing_note_appends(struct amqp_session *s, const struct amqp_batch_part *part,
+                              const struct queue_table *t);
 /* Between two stretches. True: the session is parked, and amqp_session_continue follows. */
 bool amqp_pacing_pause(struct amqp_session *s);
 bool amqp_pacing_is_paused(const struct amqp_pacing *p);

@@ -8,8 +8,8 @@
 enum {
     BATCH_MIN = 8,
     BATCH_MAX = 128,
-    BATCH_US = 250000,     /* a slower batch halves the next one */
-    BURST_LOGS = 8,        /* more creations than this without a pause are a burst */
+    BATCH_US = 250000, /* a slower batch halves the next one */
+    BURST_LOGS = 8,    /* more creations than this without a pause are a burst */
     BURST_PAUSE_US = 1000000,
     STALLED_DISK_MS = 1000,
 };
@@ -29,7 +29,8 @@ static size_t take_batch(struct creation_queue *q, struct log_creation **ret)
     for (unsigned klass = 0; klass < LOG_CREATION_CLASSES; klass++) {
         struct list *waiting = &q->waiting[klass];
         /* The last class always gets a place. */
-        size_t limit = klass == LOG_CREATE_REPLICA && !list_empty(&q->waiting[LOG_CREATE_LEADER]) ? max - 2 : max;
+        size_t limit =
+            klass == LOG_CREATE_REPLICA && !list_empty(&q->waiting[LOG_CREATE_LEADER]) ? max - 2 : max;
 
         while (count < limit && !list_empty(waiting)) {
             struct list *n = klass == LOG_CREATE_LEADER && count % 2 == 1 ? waiting->prev : waiting->next;
@@ -48,7 +49,8 @@ static bool needs_own_fsync(struct log_store *s, size_t count, uint64_t now_us)
     struct creation_queue *q = &s->creations;
 
     q->burst = (now_us - q->ended_us > BURST_PAUSE_US ? 0 : q->burst) + count;
-    return q->burst > BURST_LOGS && store_fsync(s) != LOG_FSYNC_NEVER && log_store_sync_age_ms(s) < STALLED_DISK_MS;
+    return q->burst > BURST_LOGS && store_fsync(s) != LOG_FSYNC_NEVER &&
+           log_store_sync_age_ms(s) < STALLED_DISK_MS;
 }
 
 static void note_duration(struct creation_queue *q, uint64_t began_us)
@@ -88,7 +90,8 @@ static void run(struct bg_job *bg)
         log_unref(logs[i]);
     }
     mutex_lock(&s->mutex);
-    more = q->running = !list_empty(&q->waiting[LOG_CREATE_REPLICA]) || !list_empty(&q->waiting[LOG_CREATE_LEADER]);
+    more = q->running =
+        !list_empty(&q->waiting[LOG_CREATE_REPLICA]) || !list_empty(&q->waiting[LOG_CREATE_LEADER]);
     if (!more)
         pthread_cond_broadcast(&s->done_cond);
     mutex_unlock(&s->mutex);

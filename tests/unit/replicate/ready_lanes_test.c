@@ -16,7 +16,9 @@ static void setup(void)
 {
     sim_init(&s, 1, 1);
     sim_begin(&s, 1);
-    cr_assert_eq(log_open(s.node[1].store, &(struct log_options){.kind = LOG_QUEUE, .memory = true}, &with_records), 0);
+    cr_assert_eq(
+        log_open(s.node[1].store, &(struct log_options){.kind = LOG_QUEUE, .memory = true}, &with_records),
+        0);
     append(with_records, 2, 10);
     lanes_init(&lanes);
     now = replication_now_us();
