@@ -615,7 +615,7 @@ static void prepare_queues(struct amqp_session *s, const struct amqp_batch *b, u
         if (b->ops[i].kind != AMQP_OP_PUBLISH || b->ops[i].next == 0 || b->ops[b->ops[i].next].queue_id != b->ops[i].queue_id)
             queues++;
         if (b->ops[i].kind == AMQP_OP_PUBLISH)
-            (void)amqp_queue_prepare(s->front, s->aw->worker, t, b->ops[i].queue_id, true);
+            (void)amqp_queue_prepare(amqp_session_view(s), t, b->ops[i].queue_id, true, worker_wall_ms(s->aw->worker));
     }
 }
 

@@ -483,8 +483,7 @@ int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct
 int amqp_session_await_queue(struct amqp_session *s, struct partition_guard *g);
 /* Under the partition's lock. Starts opening the queue in the background, and with `to_publish` creating its log.
  * ERR_AGAIN: wait for queue_table_options.opened. 0: amqp_queue_open returns it or its error without file I/O. */
-int amqp_queue_prepare(const struct amqp_front *f, struct worker *w, struct queue_table *t, uint64_t queue_id,
-                       bool to_publish);
+int amqp_queue_prepare(const struct topology *v, struct queue_table *t, uint64_t queue_id, bool to_publish, int64_t now_ms);
 /* Entered: whether a method must wait with amqp_session_await_queue, because the queue is being opened or deleted. */
 bool amqp_session_must_await(struct amqp_session *s, struct queue_table *t, uint64_t queue_id, bool to_publish);
 /* For this queue, which is open then unless it cannot be, and all who held something of it have told. */

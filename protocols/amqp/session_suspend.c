@@ -227,26 +227,23 @@ int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t
 }
 
 /* *ret is NULL unless the queue is open. */
-static inline int prepare(const struct amqp_front *f, struct worker *w, struct queue_table *t, uint64_t id,
-                          bool to_publish, struct queue **ret)
+static inline int prepare(const struct topology *v, struct queue_table *t, uint64_t id, bool to_publish,
+                          int64_t now_ms, struct queue **ret)
 {
     int err = 0;
 
     *ret = queue_find(t, id);
     if (GM_UNLIKELY(*ret == NULL))
-        err = queue_is_opening(t, id)
-                  ? ERR_AGAIN
-                  : open_declared(topology_view(f->o.topology), t, id, true, to_publish, worker_wall_ms(w), ret);
+        err = queue_is_opening(t, id) ? ERR_AGAIN : open_declared(v, t, id, true, to_publish, now_ms, ret);
     if (GM_LIKELY(err == 0))
         return to_publish ? queue_prepare_log(*ret) : 0;
     *ret = NULL;
     return err == ERR_AGAIN ? err : 0; /* other errors surface when the queue is entered */
 }
 
-int amqp_queue_prepare(const struct amqp_front *f, struct worker *w, struct queue_table *t, uint64_t queue_id,
-                       bool to_publish)
+int amqp_queue_prepare(const struct topology *v, struct queue_table *t, uint64_t queue_id, bool to_publish, int64_t now_ms)
 {
-    return prepare(f, w, t, queue_id, to_publish, &(struct queue *){NULL});
+    return prepare(v, t, queue_id, to_publish, now_ms, &(struct queue *){NULL});
 }
 
 struct queue *amqp_queue_open(const struct amqp_front *f, struct worker *w, struct queue_table *t,
@@ -265,7 +262,7 @@ bool amqp_session_must_await(struct amqp_session *s, struct queue_table *t, uint
 {
     struct queue *q;
 
-    if (GM_UNLIKELY(prepare(s->front, s->aw->worker, t, queue_id, to_publish, &q) != 0))
+    if (GM_UNLIKELY(prepare(amqp_session_view(s), t, queue_id, to_publish, worker_wall_ms(s->aw->worker), &q) != 0))
         return true;
     /* The length of a queue is not known until the claims have arrived. */
     return q != NULL && (queue_awaits_deletion(q) || (queue_awaits_claims(q) && queue_refuses_when_full(q)));
