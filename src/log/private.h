@@ -145,7 +145,6 @@ struct log {
     bool memory;
     uint8_t dirty; /* atomic: enum log_dirty */
     bool created, checked;
-    bool has_body_holds; /* shared_bodies_count_refs has read it */
     bool epochs_told; /* recovery's: the ledger has the epochs of all below its mark */
     bool replicated; /* atomic */
     bool deleted; /* atomic */
@@ -163,7 +162,8 @@ struct log {
     int64_t last_ts;    /* atomic */
     struct hot *hot;    /* under append_lock, changed under the stripe too */
     struct log_store *store;
-    uint64_t segment_bytes;
+    uint32_t segment_bytes; /* atomic; at most SEGMENT_BYTES_MAX */
+    uint32_t written_back;  /* write-back was started up to here */
     uint16_t small_count; /* atomic: a round may clear it, and that may be lost */
     uint16_t synced_tick; /* the sync thread's: when a round last had records of it (sync_backlog.c); 0: never */
     uint32_t small_since_ms;
@@ -171,8 +171,8 @@ struct log {
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
     uint32_t reported_blocks; /* atomic: disk_usage.c */
     bool suspect;           /* atomic: a sealed segment differs from its checksum */
+    bool has_body_holds; /* shared_bodies_count_refs has read it */
     uint16_t owner; /* atomic: partition + 1, or 0 (owner.h) */
-    uint64_t written_back;  /* write-back was started up to here */
 
     int64_t start;   /* atomic */
     int64_t durable; /* atomic */

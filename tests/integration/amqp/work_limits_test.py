@@ -140,9 +140,9 @@ def the_search_of_a_headers_exchange_is_charged_without_a_match():
         c = Amqp(node.ports["amqp"])
         c.declare("q", durable=False)
         for i in range(200):  # the message lacks one header of each binding
-            chosen = b"".join(shortstr(str(bit)) + b"V" for bit in range(8) if (i + 56) >> bit & 1)
+            chosen = b"".join(shortstr(str(bit)) + b"V" for bit in range(12) if (4095 - 13 * i) >> bit & 1)
             bind(c, "q", "amq.match", "", chosen + shortstr(f"missing {i}") + b"V")
-        assert takes_several_turns(c, message(c, "amq.match", names(8)) * 700, 700)
+        assert takes_several_turns(c, message(c, "amq.match", names(12)) * 300, 300)
 
 
 @test
