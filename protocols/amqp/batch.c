@@ -862,7 +862,7 @@ int amqp_batch_flush(struct amqp_session *s)
         amqp_batch_defer(s);
         return ERR_PARKED;
     }
-    if (GM_UNLIKELY(b->was_deferred))
+    if (GM_UNLIKELY(b->was_deferred || s->block.err != 0)) /* after a wait, no further input may come to do it */
         amqp_unblock(s);
     round = b->round;
     if (b->transaction != NULL) {
