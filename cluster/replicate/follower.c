@@ -65,6 +65,7 @@ static void forget_reports(struct rpart *part)
     LIST_FOREACH(node, &part->logs)
     {
         list_remove(&LIST_ENTRY(node, struct rlog, node)->report);
+        creation_drop_response(LIST_ENTRY(node, struct rlog, node));
     }
 }
 
@@ -752,7 +753,7 @@ void follower_take_senders(struct rlog *l, const struct fetch_log *a)
         log_senders_import(l->log, a->senders);
 }
 
-static void take_log(struct fetcher *f, const struct fetch_log *a)
+void fetcher_take_log(struct fetcher *f, const struct fetch_log *a)
 {
     struct repl_shard *r = f->r;
     struct rpart *part;
@@ -764,7 +765,8 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
         return;
     if (part->following != f || part->role != PARTITION_FOLLOWER || part->epoch != a->epoch || part->working == WORK_STEP || part->step_wanted)
         return; /* R14 */
-    partition_leader_heard(part->p);
+    if (f->taking) /* a held response is older */
+        partition_leader_heard(part->p);
     l = rlog_get(part, &a->key);
     l->fsync_to = MAX_OF(l->fsync_to, a->fsync_to);
     l->pipelined |= f->taking_interim && a->key.kind == LOG_MAIN;
@@ -795,6 +797,8 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
         }
         return;
     }
+    if (creation_holds(l, f, a))
+        return;
     judge_past(l);
     if (l->unproven && settle_past(l, a))
         return;
@@ -900,7 +904,7 @@ static int take(struct fetcher *f, struct slice payload)
 
         err = fetch_log_get(&rd, &l);
         if (err == 0)
-            take_log(f, &l);
+            fetcher_take_log(f, &l);
     }
     return err;
 }

@@ -1,5 +1,6 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
+#include "protocols/amqp/broadcast_pacing.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/deleted_target.h"
@@ -34,6 +35,7 @@ void amqp_batch_free(struct amqp_batch *b)
 {
     if (b == NULL)
         return;
+    amqp_pacing_free(b->pacing);
     if (b->shares)
         amqp_batch_unshare(b);
     for (uint32_t i = 0; i < b->body_count; i++)
@@ -53,6 +55,10 @@ static void batch_retire(struct amqp_session *s)
     struct amqp_batch *b = s->batch;
 
     s->batch = NULL;
+    if (GM_UNLIKELY(b->pacing != NULL)) {
+        amqp_pacing_free(b->pacing);
+        b->pacing = NULL;
+    }
     if (GM_UNLIKELY(b->shares))
         amqp_batch_unshare(b);
     for (uint32_t i = 0; i < b->body_count; i++)
@@ -166,6 +172,8 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
     b->unshared += b->publishes[item].sharers != 0;
     b->shares |= b->unshared != 0;
     b->confirming |= p->confirm != 0;
+    if (GM_UNLIKELY(route->count > AMQP_BROADCAST_QUEUES))
+        amqp_pacing_start(s);
     for (uint32_t i = 0; i < route->count; i++) {
         const struct amqp_target *t = &route->targets[i];
         struct amqp_batch_part *part;
@@ -598,6 +606,19 @@ static bool all_done(const struct amqp_batch *b, const struct amqp_batch_part *p
     return true;
 }
 
+/* Starts opening the next queues of a chain of ops, so that their logs are created in one batch. */
+static void prepare_queues(struct amqp_session *s, const struct amqp_batch *b, uint32_t from, struct queue_table *t)
+{
+    enum { QUEUES_AHEAD = 128 };
+
+    for (uint32_t i = from, queues = 0; i != 0 && queues < QUEUES_AHEAD; i = b->ops[i].next) {
+        if (b->ops[i].kind != AMQP_OP_PUBLISH || b->ops[i].next == 0 || b->ops[b->ops[i].next].queue_id != b->ops[i].queue_id)
+            queues++;
+        if (b->ops[i].kind == AMQP_OP_PUBLISH)
+            (void)amqp_queue_prepare(amqp_session_view(s), t, b->ops[i].queue_id, true, worker_wall_ms(s->aw->worker));
+    }
+}
+
 /* Before anything of a part is executed: 0, or ERR_PARKED when a queue it publishes to is being opened or deleted. */
 static int await_queues(struct amqp_session *s, const struct amqp_batch *b, const struct amqp_batch_part *part, struct partition_guard *g)
 {
@@ -609,8 +630,11 @@ static int await_queues(struct amqp_session *s, const struct amqp_batch *b, cons
         if (op->kind != AMQP_OP_PUBLISH || op->queue_id == last_id)
             continue;
         last_id = op->queue_id;
-        if (GM_UNLIKELY(amqp_session_await_opening(s, last_id, g) != 0))
-            return ERR_PARKED;
+        if (GM_UNLIKELY(amqp_session_must_await(s, partition_queues(g->p), last_id, true))) {
+            prepare_queues(s, b, i, partition_queues(g->p));
+            prepare_queues(s, b, part->rest, partition_queues(g->p));
+            return amqp_session_await_queue(s, g);
+        }
         if (!part->mixed)
             break;
     }
@@ -751,6 +775,8 @@ int amqp_batch_flush(struct amqp_session *s)
     b->view = NULL;
     if (GM_UNLIKELY(b->was_deferred) && io_timer_active(&s->block.retry))
         return ERR_PARKED;
+    if (GM_UNLIKELY(b->pacing != NULL) && amqp_pacing_is_paused(b->pacing))
+        return ERR_PARKED;
     if (GM_UNLIKELY(b->aside != NULL) && !amqp_offload_end(b))
         return ERR_PARKED;
     if (GM_UNLIKELY(b->unshared != 0)) {
@@ -761,7 +787,7 @@ int amqp_batch_flush(struct amqp_session *s)
     while (b->done_parts < b->part_count) {
         struct amqp_batch_part *part = &b->parts[b->done_parts];
         struct partition_guard g;
-        bool led = true;
+        bool led = true, yields;
         int err;
 
         if (GM_UNLIKELY(part->first == 0)) /* nothing of it was deferred */
@@ -807,13 +833,20 @@ int amqp_batch_flush(struct amqp_session *s)
             goto next;
         }
         run_part(s, b, part, &g);
+        if (GM_UNLIKELY(b->pacing != NULL))
+            amqp_pacing_note_appends(s, part, partition_queues(g.p));
         err = partition_leave(&g);
         if (err < 0)
             part_failed(b, part, err);
     next:
         if (GM_UNLIKELY(b->forwards))
             amqp_remote_take_part(s, b, part);
-        if (next_stretch(b, &began_us)) {
+        yields = next_stretch(b, &began_us);
+        if (GM_UNLIKELY(b->pacing != NULL) && b->done_parts < b->part_count && amqp_pacing_pause(s)) {
+            batch_own(b);
+            return ERR_PARKED;
+        }
+        if (yields) {
             batch_own(b);
             amqp_session_rest(s);
             return ERR_PARKED;
@@ -829,7 +862,7 @@ int amqp_batch_flush(struct amqp_session *s)
         amqp_batch_defer(s);
         return ERR_PARKED;
     }
-    if (GM_UNLIKELY(b->was_deferred))
+    if (GM_UNLIKELY(b->was_deferred || s->block.err != 0)) /* after a wait, no further input may come to do it */
         amqp_unblock(s);
     round = b->round;
     if (b->transaction != NULL) {

@@ -10,6 +10,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/backpressure/body_memory.h"
+#include "protocols/amqp/broadcast_pacing.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/channel_close.h"
@@ -334,7 +335,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
     while (at < len && !s->parked && s->state != AMQP_CLOSED && !s->broken) {
         struct slice rest = slice_of(data + at, len - at);
         struct amqp_frame f = {.type = AMQP_FRAME_BODY}; /* a whole publish counts as content does */
-        ssize_t n = s->state == AMQP_RUNNING && !s->aw->screens ? (ssize_t)amqp_publish_at_once(s, rest) : 0;
+        ssize_t n = s->state == AMQP_RUNNING && !s->aw->screens ? (ssize_t)amqp_publish_at_once(s, rest, last_step) : 0;
 
         if (n == 0) {
             n = amqp_frame_read(rest, s->frame_max, &f);
@@ -471,6 +472,10 @@ void amqp_session_closed(struct conn *c, int reason)
     io_timer_stop(s->aw->worker, &s->beat);
     amqp_block_cancel_retry(s);
     partition_park_cancel(&s->park); /* a stopping node might never wake it */
+    if (s->batch != NULL) { /* nor run its timers */
+        amqp_pacing_free(s->batch->pacing);
+        s->batch->pacing = NULL;
+    }
     login_fini(&s->login);
     c->session = NULL;
     replication_window_fini(&s->replication);

@@ -90,8 +90,10 @@ void log_list_name(struct log *l)
 int log_create_files(struct log *l)
 {
     struct log_store *s = l->store;
-    int err = identity_write(l);
+    int err = creation_abandon(l);
 
+    if (err == 0)
+        err = identity_write(l);
     if (err != 0)
         return err;
     mutex_lock(&s->mutex);
@@ -333,7 +335,7 @@ static void note_small(struct log *l)
         count = 0;
         hot_promote(l, 0);
     }
-    ASTOREX(&l->small_count, count);
+    ASTOREX(&l->small_count, (uint16_t)MIN_OF(count, (uint32_t)HOT_APPENDS));
 }
 
 static int make_room(struct log *l, size_t len, int64_t count)

@@ -61,8 +61,10 @@ int amqp_message_batch_take(const struct amqp_front *f, int64_t now_ms, struct s
     err = amqp_letters_enter(f, target->partition, target->exclusive, &g);
     if (err != 0)
         return err;
+    err = amqp_queue_prepare(v, partition_queues(g.p), target->id, true, now_ms);
     q = queue_find(partition_queues(g.p), target->id);
-    err = q != NULL ? 0 : amqp_queue_open_in(v, partition_queues(g.p), target->id, now_ms, &q);
+    if (err == 0 && q == NULL)
+        err = amqp_queue_open_in(v, partition_queues(g.p), target->id, now_ms, &q);
     if (err == 0 && topo_queue_is_on_disk(target) && !partition_quorum_ok(g.p))
         err = ERR_NO_REPLICAS;
     if (err == 0)
