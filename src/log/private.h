@@ -37,7 +37,7 @@
 #define STRIPES 64
 #define SEGMENT_BYTES_MAX (1u << 30)
 #define MEMORY_CHUNK (64u * 1024)
-#define CHUNK_BODY_WEIGHT (256u * 1024) /* ends a chunk, whose last live message retains all its shared bodies */
+#define CHUNK_BODY_WEIGHT (256u * 1024) /* ends a chunk, which retains all its shared bodies */
 #define IDENTITY_SIZE 64
 #define USAGE_BLOCK 4096 /* the unit in which disk usage is reported */
 

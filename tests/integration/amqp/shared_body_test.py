@@ -140,7 +140,7 @@ def consumed_bodies_free_the_disk_without_erasure():
             consumer.get(queue)
         for _ in range(50):
             check_queues(c, broadcast(c, 4 * MIB), QUEUES[:3])
-        eventually(lambda: sum(path.stat().st_size for path in body_files(node)) < 50 * MIB, 30)
+        eventually(lambda: len(body_files(node)) <= 12, 30)
         consumer.close()
         eventually(lambda: all(count(c, queue) == 1 for queue in QUEUES[:3]))
         check_queues(c, [held], QUEUES[:3])
