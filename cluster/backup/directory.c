@@ -61,8 +61,8 @@ static struct name name_of(const struct backup_log *l, const struct backup_piece
     struct name name;
 
     snprintf(name.text, sizeof(name.text), "%c-%016llx-%c-%016llx-%016llx-%08x", "mqtb"[l->kind],
-             (unsigned long long)l->id, "lsb"[p->role], (unsigned long long)p->base,
-             (unsigned long long)p->bytes, p->crc);
+             (unsigned long long)l -> id, "lsb"[p->role], (unsigned long long)p -> base,
+             (unsigned long long)p -> bytes, p -> crc);
     return name;
 }
 

@@ -83,15 +83,17 @@ void manifest_sort(struct manifest *m)
 void manifest_add_body(struct manifest *m, struct body_ref ref, uint32_t partition, uint64_t file)
 {
     manifest_add_log(m, &(struct backup_log){.kind = BACKUP_BODY, .id = ref.id, .partition = partition});
-    manifest_add_piece(m, &(struct backup_piece){
-                              .role = PIECE_BODY, .bytes = ref.size, .crc = ref.crc, .has_crc = true, .file = file});
+    manifest_add_piece(
+        m, &(struct backup_piece){
+               .role = PIECE_BODY, .bytes = ref.size, .crc = ref.crc, .has_crc = true, .file = file});
 }
 
 const struct backup_log *manifest_find_body(const struct manifest *m, struct body_ref ref)
 {
     const struct backup_log *l = manifest_find(m, BACKUP_BODY, ref.id);
 
-    return l != NULL && m->pieces[l->first].bytes == ref.size && m->pieces[l->first].crc == ref.crc ? l : NULL;
+    return l != NULL && m->pieces[l->first].bytes == ref.size && m->pieces[l->first].crc == ref.crc ? l
+                                                                                                    : NULL;
 }
 
 const struct backup_log *manifest_find(const struct manifest *m, enum log_kind kind, uint64_t id)

@@ -79,7 +79,7 @@ void manifest_add_piece(struct manifest *m, const struct backup_piece *p);
 /* Adds a log of `from` with its senders and pieces. */
 void manifest_copy_log(struct manifest *m, const struct manifest *from, const struct backup_log *l);
 void manifest_merge(struct manifest *m, const struct manifest *from); /* copies all its logs, and sorts */
-void manifest_sort(struct manifest *m); /* also drops repeated bodies */
+void manifest_sort(struct manifest *m);                               /* also drops repeated bodies */
 void manifest_add_body(struct manifest *m, struct body_ref ref, uint32_t partition, uint64_t file);
 const struct backup_log *manifest_find_body(const struct manifest *m, struct body_ref ref);
 const struct backup_log *manifest_find(const struct manifest *m, enum log_kind kind, uint64_t id);

@@ -86,7 +86,8 @@ size_t bodies_await(struct rlog *l, uint32_t from, struct slice batches)
     struct repl_shard *r = l->part->r;
     struct body_set missing = {0};
     uint64_t bytes = 0;
-    size_t ready = l->key.kind != LOG_QUEUE ? batches.len : find_missing(r->o.logs, batches, &missing, &bytes);
+    size_t ready =
+        l->key.kind != LOG_QUEUE ? batches.len : find_missing(r->o.logs, batches, &missing, &bytes);
 
     if (missing.count == 0)
         return ready;

@@ -241,8 +241,10 @@ static struct transfer *transfer_of(struct body_fetcher *f, struct shared_body *
             return t;
     }
     t = mem_alloc(sizeof(*t));
-    *t = (struct transfer){
-        .fetcher = f, .peer = peer_of(f, source->node), .source = *source, .writer = {.body = body, .fd = -1}};
+    *t = (struct transfer){.fetcher = f,
+                           .peer = peer_of(f, source->node),
+                           .source = *source,
+                           .writer = {.body = body, .fd = -1}};
     shared_body_hold(body);
     list_init(&t->waits);
     list_push_back(bucket, &t->hash_node);

@@ -159,7 +159,8 @@ static bool walk_node(struct walk *w, const struct pmap *above, size_t len, size
 }
 
 void topo_match_headers_within(const struct topology *v, const struct topo_exchange *x, struct slice headers,
-                               int64_t *steps_left, bool (*fn)(const struct topo_binding *, void *), void *arg)
+                               int64_t *steps_left, bool (*fn)(const struct topo_binding *, void *),
+                               void *arg)
 {
     struct reader r = reader_of(headers);
     struct walk w = {.steps_left = steps_left, .fn = fn, .arg = arg};

@@ -12,7 +12,8 @@ void topo_match_topic_within(const struct topology *v, uint64_t exchange_id, str
                              void *arg);
 /* The same for topo_match_headers. */
 void topo_match_headers_within(const struct topology *v, const struct topo_exchange *x, struct slice headers,
-                               int64_t *steps_left, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
+                               int64_t *steps_left, bool (*fn)(const struct topo_binding *, void *arg),
+                               void *arg);
 /* Visits the bindings with the source, destination and routing key of `like`, regardless of arguments. */
 void topo_match_like(const struct topology *v, const struct topo_binding *like,
                      bool (*fn)(const struct topo_binding *, void *arg), void *arg);

@@ -76,7 +76,8 @@ static void publish_all(struct amqp_offload *a, const struct partition_guard *g)
 int amqp_enter_in_background(struct partition *p, bool upkeep, struct partition_guard *g)
 {
     for (;; thread_sleep_us(RETRY_US)) {
-        int err = upkeep ? partition_enter_upkeep(p, NULL, g) : partition_enter(p, PARTITION_NO_KEYS, NULL, g);
+        int err =
+            upkeep ? partition_enter_upkeep(p, NULL, g) : partition_enter(p, PARTITION_NO_KEYS, NULL, g);
 
         if (err != ERR_BUSY || partition_role(p) == PARTITION_PARKED)
             return err;

@@ -60,10 +60,11 @@ void serve_bodies_await(struct amqp_serve *v, struct job *job, const struct forw
 {
     struct publish_wait *w = mem_alloc(sizeof(*w));
 
-    *w = (struct publish_wait){
-        .wait = {.bodies = *bodies, .source = {job->node_id, head->partition, head->queue_id}, .done = on_fetched},
-        .serve = v,
-        .job = job};
+    *w = (struct publish_wait){.wait = {.bodies = *bodies,
+                                        .source = {job->node_id, head->partition, head->queue_id},
+                                        .done = on_fetched},
+                               .serve = v,
+                               .job = job};
     *bodies = (struct body_set){0};
     list_push_back(&v->body_waits, &w->node);
     if (!body_wait_start(v->body_fetcher, &w->wait))

@@ -202,8 +202,8 @@ int amqp_session_await_queue(struct amqp_session *s, struct partition_guard *g)
     return ERR_PARKED;
 }
 
-static int open_declared(const struct topology *v, struct queue_table *t, uint64_t id, bool later, bool to_publish,
-                         int64_t now_ms, struct queue **ret)
+static int open_declared(const struct topology *v, struct queue_table *t, uint64_t id, bool later,
+                         bool to_publish, int64_t now_ms, struct queue **ret)
 {
     const struct topo_queue *declared = topo_queue_by_id(v, id);
     struct topo_queue effective;
@@ -241,7 +241,8 @@ static inline int prepare(const struct topology *v, struct queue_table *t, uint6
     return err == ERR_AGAIN ? err : 0; /* other errors surface when the queue is entered */
 }
 
-int amqp_queue_prepare(const struct topology *v, struct queue_table *t, uint64_t queue_id, bool to_publish, int64_t now_ms)
+int amqp_queue_prepare(const struct topology *v, struct queue_table *t, uint64_t queue_id, bool to_publish,
+                       int64_t now_ms)
 {
     return prepare(v, t, queue_id, to_publish, now_ms, &(struct queue *){NULL});
 }
@@ -258,11 +259,13 @@ struct queue *amqp_queue_open(const struct amqp_front *f, struct worker *w, stru
     return *ret_err == 0 ? q : NULL;
 }
 
-bool amqp_session_must_await(struct amqp_session *s, struct queue_table *t, uint64_t queue_id, bool to_publish)
+bool amqp_session_must_await(struct amqp_session *s, struct queue_table *t, uint64_t queue_id,
+                             bool to_publish)
 {
     struct queue *q;
 
-    if (GM_UNLIKELY(prepare(amqp_session_view(s), t, queue_id, to_publish, worker_wall_ms(s->aw->worker), &q) != 0))
+    if (GM_UNLIKELY(
+            prepare(amqp_session_view(s), t, queue_id, to_publish, worker_wall_ms(s->aw->worker), &q) != 0))
         return true;
     /* The length of a queue is not known until the claims have arrived. */
     return q != NULL && (queue_awaits_deletion(q) || (queue_awaits_claims(q) && queue_refuses_when_full(q)));

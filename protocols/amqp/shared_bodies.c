@@ -27,7 +27,8 @@ bool amqp_is_large_fanout(const struct amqp_publish *p, uint32_t targets)
     return targets > 1 && (uint64_t)(targets - 1) * (p->properties.len + p->body.len) >= SAVING_MIN;
 }
 
-uint32_t amqp_sharers(const struct amqp_session *s, const struct amqp_publish *p, const struct amqp_route *route)
+uint32_t amqp_sharers(const struct amqp_session *s, const struct amqp_publish *p,
+                      const struct amqp_route *route)
 {
     uint32_t queues = 0;
 

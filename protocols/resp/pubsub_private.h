@@ -86,8 +86,9 @@ struct deliveries {
 /* Whose messages were dropped because the backlog was full. */
 struct losses {
     bool any, patterns;
-    uint8_t prefix_len, prefix[LOST_PREFIX_MAX]; /* common to the channels that were not matched with patterns */
-    uint64_t channels[LOST_CHANNEL_BITS / 64];   /* by the hash of the name */
+    uint8_t prefix_len,
+        prefix[LOST_PREFIX_MAX]; /* common to the channels that were not matched with patterns */
+    uint64_t channels[LOST_CHANNEL_BITS / 64]; /* by the hash of the name */
 };
 
 /* Any thread, under `mu`. */

@@ -12,7 +12,8 @@ struct slice body_ref_encode(struct body_ref ref, uint8_t out[BODY_REF_SIZE])
 
 struct body_ref body_ref_decode(struct slice bytes)
 {
-    if (bytes.len != BODY_REF_SIZE || be64_get(bytes.data) > INT64_MAX || be32_get(bytes.data + 8) > INT32_MAX)
+    if (bytes.len != BODY_REF_SIZE || be64_get(bytes.data) > INT64_MAX ||
+        be32_get(bytes.data + 8) > INT32_MAX)
         return (struct body_ref){0};
     return (struct body_ref){be64_get(bytes.data), be32_get(bytes.data + 8), be32_get(bytes.data + 12)};
 }

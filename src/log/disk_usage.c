@@ -51,7 +51,8 @@ void store_note_written(struct log_store *s, size_t bytes, int err)
 
     if (err == ERR_NOSPACE)
         ASTOREX(&s->may_grow, false);
-    if (err != 0 || reserve == 0 || __atomic_add_fetch(&s->unchecked_bytes, bytes, __ATOMIC_RELAXED) <= reserve / 16)
+    if (err != 0 || reserve == 0 ||
+        __atomic_add_fetch(&s->unchecked_bytes, bytes, __ATOMIC_RELAXED) <= reserve / 16)
         return;
     ASTOREX(&s->unchecked_bytes, 0);
     store_refresh_disk(s);

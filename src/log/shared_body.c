@@ -332,14 +332,17 @@ void shared_bodies_thaw(struct log_store *s)
 
 /* ---- all bodies ---- */
 
-#define BODY_FOREACH(slot, all)                                                                              \
-    for (struct body_slot *slot = NULL; (slot = map_next(&(all)->table, slot)) != NULL;)                     \
-        if (slot->body != NULL)
+static struct body_slot *next_body(struct log_store *s, struct body_slot *slot)
+{
+    while ((slot = map_next(&s->bodies.table, slot)) != NULL && slot->body == NULL)
+        ;
+    return slot;
+}
 
 void shared_bodies_list(struct log_store *s, struct body_set *ret)
 {
     mutex_lock(&s->bodies.mutex);
-    BODY_FOREACH(slot, &s->bodies) {
+    for (struct body_slot *slot = NULL; (slot = next_body(s, slot)) != NULL;) {
         if (!slot->body->is_logged || slot->body->state == BODY_ABSENT)
             continue;
         VEC_RESERVE(ret->items, ret->count, ret->cap, 64);
@@ -351,7 +354,7 @@ void shared_bodies_list(struct log_store *s, struct body_set *ret)
 void shared_bodies_disinherit(struct log_store *s)
 {
     mutex_lock(&s->bodies.mutex);
-    BODY_FOREACH(slot, &s->bodies) {
+    for (struct body_slot *slot = NULL; (slot = next_body(s, slot)) != NULL;) {
         if (slot->body->is_inherited)
             release_locked(slot->body);
         slot->body->is_inherited = false;
@@ -409,7 +412,7 @@ void shared_bodies_init(struct log_store *s)
 
 void shared_bodies_fini(struct log_store *s)
 {
-    BODY_FOREACH(slot, &s->bodies) {
+    for (struct body_slot *slot = NULL; (slot = next_body(s, slot)) != NULL;) {
         mem_free(slot->body->bytes);
         body_free(slot->body);
     }

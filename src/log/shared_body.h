@@ -95,7 +95,8 @@ void shared_bodies_freeze(struct log_store *s);
 void shared_bodies_thaw(struct log_store *s);
 /* Holds the bodies that logs on disk may refer to. */
 void shared_bodies_list(struct log_store *s, struct body_set *ret);
-const char *shared_body_path(struct body_ref ref, char out[SHARED_BODY_PATH_SIZE]); /* in the data directory */
+const char *shared_body_path(struct body_ref ref,
+                             char out[SHARED_BODY_PATH_SIZE]); /* in the data directory */
 
 bool log_has_body_refs(const struct log *l); /* as far as it is known (step 5) */
 /* Appends the batch of a complete arrival to `out` if it has references. Such a batch is rarely large,

@@ -154,9 +154,8 @@ static int end_read(struct shared_body *b, int fd, int err)
     if (err == ERR_MORE || err == ERR_CORRUPT) {
         err = ERR_CORRUPT;
         mutex_lock(&s->bodies.names_mutex);
-        if (shared_body_has_file(b) &&
-            (faccessat(s->dirfd, shared_body_path(b->ref, path), F_OK, 0) != 0 ||
-             (fd >= 0 && !file_is_unlinked(fd)))) {
+        if (shared_body_has_file(b) && (faccessat(s->dirfd, shared_body_path(b->ref, path), F_OK, 0) != 0 ||
+                                        (fd >= 0 && !file_is_unlinked(fd)))) {
             shared_body_set_state(b, BODY_ABSENT);
             if (!shared_body_is_unclaimed(b)) /* else shared_body_note_referenced reports it */
                 diag_error("a message body is missing or corrupt", "path=\"%s/%s\"", s->data_dir, path);

@@ -157,7 +157,8 @@ static int put_new_bodies(struct queue_table *t, uint64_t id, struct slice batch
     return err;
 }
 
-static int put_span(struct queue_table *t, int64_t *from, uint64_t id, const struct log_span *span, struct buf *out)
+static int put_span(struct queue_table *t, int64_t *from, uint64_t id, const struct log_span *span,
+                    struct buf *out)
 {
     struct buf paged = {0};
     int err = span->data == NULL ? log_span_copy(span, &paged) : 0;
@@ -176,10 +177,12 @@ static int put_span(struct queue_table *t, int64_t *from, uint64_t id, const str
 }
 
 /* Returns true once the whole log has been written. */
-static bool put_log(struct queue_table *t, int64_t *from, uint64_t id, struct log *log, size_t max, struct buf *out)
+static bool put_log(struct queue_table *t, int64_t *from, uint64_t id, struct log *log, size_t max,
+                    struct buf *out)
 {
     while (out->len < max) {
-        size_t read_bytes = log_has_body_refs(log) ? 1 : MIN_OF(READ_BYTES, max - out->len); /* 1: one batch */
+        size_t read_bytes =
+            log_has_body_refs(log) ? 1 : MIN_OF(READ_BYTES, max - out->len); /* 1: one batch */
         struct log_span span;
         int err;
 
@@ -216,7 +219,8 @@ static bool put_queue(struct queue *q, size_t max, bool last, struct buf *out)
 }
 
 /* Like put_queue, for a queue that has not been opened since it was received. */
-static bool put_shelved(struct queue_table *t, struct queue_shelved *s, size_t max, bool last, struct buf *out)
+static bool put_shelved(struct queue_table *t, struct queue_shelved *s, size_t max, bool last,
+                        struct buf *out)
 {
     if (s->state.len == 0 || s->carry_from == INT64_MAX)
         return true;

@@ -41,7 +41,7 @@ struct cleaner {
     int64_t erase_interval_ms;
     struct message_eraser messages;
     uint64_t count_refs_us; /* no attempt before */
-    struct map logs; /* during a round: the ids of this node's topic logs */
+    struct map logs;        /* during a round: the ids of this node's topic logs */
 };
 
 struct cleaned_topic {

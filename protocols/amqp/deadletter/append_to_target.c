@@ -124,7 +124,8 @@ static void append_large(struct bg_job *job)
     struct large_batch *b = CONTAINER_OF(job, struct large_batch, job);
 
     (void)topology_pin(b->front->o.topology);
-    b->err = amqp_message_batch_take(b->front, b->now_ms, buf_slice(&b->request), &b->answer->commit, &b->answer->end);
+    b->err = amqp_message_batch_take(b->front, b->now_ms, buf_slice(&b->request), &b->answer->commit,
+                                     &b->answer->end);
     topology_unpin(b->front->o.topology);
     buf_fini(&b->request);
 }
@@ -164,8 +165,12 @@ static void on_message_batch(void *arg, const struct bus_peer *from, struct bus_
         return;
     }
     large = mem_alloc(sizeof(*large));
-    *large = (struct large_batch){.job = {.run = append_large, .done = large_appended, .reply_to = shard->worker},
-                                  .front = f, .shard = shard, .answer = a, .now_ms = now_ms};
+    *large =
+        (struct large_batch){.job = {.run = append_large, .done = large_appended, .reply_to = shard->worker},
+                             .front = f,
+                             .shard = shard,
+                             .answer = a,
+                             .now_ms = now_ms};
     buf_put_slice(&large->request, payload);
     metrics_add(METRIC_LARGE_FORWARDS, 1);
     bg_submit(f->o.workers, BG_MESSAGE, &large->job);

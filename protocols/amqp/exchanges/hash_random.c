@@ -154,8 +154,8 @@ static bool charge_and_visit(const struct topo_binding *b, void *arg)
     return *c->steps_left >= 0 && c->visit(b, c);
 }
 
-static void scan(struct choice *c, const struct topo_exchange *x, bool (*visit)(const struct topo_binding *, void *),
-                 size_t binding_steps)
+static void scan(struct choice *c, const struct topo_exchange *x,
+                 bool (*visit)(const struct topo_binding *, void *), size_t binding_steps)
 {
     c->visit = visit;
     c->binding_steps = binding_steps;

@@ -38,6 +38,7 @@ bool amqp_routes_by_topic(const struct topo_exchange *x);
 /* The single binding that gets the message, or NULL. Sets *ret_once if the choice cannot be reused for other
  * messages with the same routing key. Subtracts its work from *steps_left and stops when that is negative. */
 const struct topo_binding *amqp_pick_binding(const struct topology *v, const struct topo_exchange *x,
-                                             const struct amqp_routed *m, int64_t *steps_left, bool *ret_once);
+                                             const struct amqp_routed *m, int64_t *steps_left,
+                                             bool *ret_once);
 
 #endif

@@ -54,7 +54,8 @@ bool fan_out_verify(struct workload *w)
 
     for (unsigned i = 0; i < CONSUMED; i++) {
         /* With a backlog, all removals may be too late for a backup. */
-        struct view queue = {.items = &consumers[i].items, .name = names[i], .may_lack_durable_items = i != 0};
+        struct view queue = {
+            .items = &consumers[i].items, .name = names[i], .may_lack_durable_items = i != 0};
 
         queue_disconnect(&consumers[i].consumer);
         if (!queue_read(names[i], "", &queue) || !view_is_complete(&queue))
