@@ -153,6 +153,7 @@ void slow_command_stand_in(const struct exec *x, struct session *ret)
 
     *ret = (struct session){.w = x->w,
                             .db = x->s->db,
+                            .binding = x->s->binding,
                             .proto = x->s->proto,
                             .no_touch = x->s->no_touch,
                             .acl = x->s->acl == NULL || acl_reads_all(x) ? NULL : &nothing};

@@ -208,6 +208,19 @@ def sort_patterns_need_access_to_all_keys():
         assert root.call(*sort) == [b"x"]
 
 
+@test
+def a_slow_copy_stays_in_the_bound_database():
+    with Node(*ONE_OF_EACH, "--kv.databases=1 user=u").start() as node:
+        root, client = node.resp(), node.resp()
+        root.call("SET", "target", "kept")
+        root.call("ACL", "SETUSER", "u", "on", ">password", "~*", "+@all")
+        client.call("AUTH", "u", "password")
+        add(client, "SADD", "s", N)
+        assert "bound to database 1" in str(client.pipeline([("COPY", "s", "target", "DB", 2)])[0])
+        assert client.call("COPY", "s", "target", "DB", 0, "REPLACE") == 1
+        assert root.call("TYPE", "target") == b"string" and client.call("SCARD", "target") == N
+
+
 @test("default-acks")
 def the_elements_of_an_unanswered_slow_pop_return():
     with node_with_failpoint(*ONE_OF_EACH) as (node, failpoint):
