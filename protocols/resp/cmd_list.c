@@ -138,16 +138,26 @@ void cmd_rpop(struct exec *x)
     pop(x, KV_TAIL);
 }
 
-static bool defers_range(struct exec *x, struct kv_ctx *kv, int64_t first, int64_t last)
+/* 0 for a range that is certainly short. */
+static uint64_t range_length(struct exec *x, struct kv_ctx *kv, int64_t first, int64_t last)
 {
     uint64_t len;
 
     if ((first < 0) == (last < 0) && last - first < SLOW_ELEMENTS_MIN)
-        return false;
+        return 0;
     len = kv_value_size(kv, x->argv[1]).elements;
     first = first < 0 ? MAX_OF(first + (int64_t)len, (int64_t)0) : first;
     last = last < 0 ? last + (int64_t)len : MIN_OF(last, (int64_t)len - 1);
-    return last > first && slow_command_defers_elements(x, x->argv[1], (uint64_t)(last - first));
+    return last > first ? (uint64_t)(last - first) : 0;
+}
+
+uint64_t lrange_work(struct exec *x)
+{
+    int64_t first, last;
+
+    if (!exec_arg_int(x, 2, &first) || !exec_arg_int(x, 3, &last))
+        return 0;
+    return slow_command_part_work(x, x->argv[1], range_length(x, exec_kv(x, x->argv[1]), first, last));
 }
 
 void cmd_lrange(struct exec *x)
@@ -158,7 +168,8 @@ void cmd_lrange(struct exec *x)
     size_t at;
     int err;
 
-    if (!exec_arg_int(x, 2, &first) || !exec_arg_int(x, 3, &last) || defers_range(x, kv, first, last))
+    if (!exec_arg_int(x, 2, &first) || !exec_arg_int(x, 3, &last) ||
+        slow_command_defers_elements(x, x->argv[1], range_length(x, kv, first, last)))
         return;
     at = reply_deferred_begin(&x->r);
     err = kv_list_range(kv, x->argv[1], first, last, reply_element, &x->r, &n);

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/command_memory.h"
+#include "kv/isolation.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
@@ -137,24 +138,59 @@ static void put(struct slice member, double score, void *arg)
     kv_scores_put(arg, member, score);
 }
 
-/* argv[at] is the key, followed by the bounds and options. With STORES, argv[1] is the destination. */
-static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
+/* The key is followed by the bounds and options. ZRANGESTORE has its destination before it. */
+static uint32_t key_position(const struct exec *x)
+{
+    return x->cmd->id == COMMAND_ZRANGESTORE ? 2 : 1;
+}
+
+/* False: an error was written. */
+static bool parse_query(struct exec *x, struct query *q)
+{
+    unsigned id = x->cmd->id, how = id == COMMAND_ZRANGESTORE ? ANY | STORES : id == COMMAND_ZRANGE ? ANY : 0;
+    uint32_t at = key_position(x);
+    bool swapped;
+
+    *q = (struct query){.range.by = KV_BY_RANK};
+    if (id == COMMAND_ZRANGEBYSCORE || id == COMMAND_ZREVRANGEBYSCORE)
+        q->range.by = KV_BY_SCORE;
+    if (id == COMMAND_ZRANGEBYLEX || id == COMMAND_ZREVRANGEBYLEX)
+        q->range.by = KV_BY_LEX;
+    q->reverse = id == COMMAND_ZREVRANGE || id == COMMAND_ZREVRANGEBYSCORE || id == COMMAND_ZREVRANGEBYLEX;
+    if (!parse_options(x, at + 3, how, q))
+        return false;
+    swapped = q->reverse && q->range.by != KV_BY_RANK; /* max comes first */
+    return parse_bounds(x, at + 1 + swapped, at + 2 - swapped, &q->range);
+}
+
+uint64_t zrange_work(struct exec *x)
+{
+    struct slice key = x->argv[key_position(x)];
+    uint64_t first, count;
+    struct query q;
+
+    if (slow_command_part_work(x, key, kv_value_size(exec_kv(x, key), key).elements) < SLOW_WORK ||
+        !parse_query(x, &q) || find(x, key, &q, &first, &count) != 0)
+        return 0;
+    return slow_command_part_work(x, key, count);
+}
+
+/* Also its older forms, and ZRANGESTORE. */
+void cmd_zrange(struct exec *x)
 {
     struct scored_reply t = {&x->r, false};
     uint64_t first = 0, count;
-    struct slice key = x->argv[at];
-    bool swapped;
+    struct slice key = x->argv[key_position(x)];
+    bool stores = x->cmd->id == COMMAND_ZRANGESTORE;
+    struct query q;
     int err;
 
-    if (!parse_options(x, at + 3, how, &q))
-        return;
-    swapped = q.reverse && q.range.by != KV_BY_RANK; /* max comes first */
-    if (!parse_bounds(x, at + 1 + swapped, at + 2 - swapped, &q.range))
+    if (!parse_query(x, &q))
         return;
     err = find(x, key, &q, &first, &count);
     if (err == 0 && slow_command_defers_elements(x, key, count))
         return;
-    if (err == 0 && (how & STORES)) {
+    if (err == 0 && stores) {
         struct kv_scores *result;
         uint64_t len;
 
@@ -168,48 +204,13 @@ static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
     }
     if (err != 0) {
         exec_reply_large(x, err);
-    } else if (how & STORES) {
+    } else if (stores) {
         reply_int(&x->r, (int64_t)count);
     } else {
         t.with_scores = q.with_scores;
         reply_array(&x->r, q.with_scores && x->r.proto == 2 ? 2 * count : count);
         kv_zset_walk(exec_kv(x, key), key, first, count, q.reverse, reply_scored_each, &t);
     }
-}
-
-void cmd_zrange(struct exec *x)
-{
-    range(x, 1, (struct query){.range.by = KV_BY_RANK}, ANY);
-}
-
-void cmd_zrangestore(struct exec *x)
-{
-    range(x, 2, (struct query){.range.by = KV_BY_RANK}, ANY | STORES);
-}
-
-void cmd_zrevrange(struct exec *x)
-{
-    range(x, 1, (struct query){.range.by = KV_BY_RANK, .reverse = true}, 0);
-}
-
-void cmd_zrangebyscore(struct exec *x)
-{
-    range(x, 1, (struct query){.range.by = KV_BY_SCORE}, 0);
-}
-
-void cmd_zrevrangebyscore(struct exec *x)
-{
-    range(x, 1, (struct query){.range.by = KV_BY_SCORE, .reverse = true}, 0);
-}
-
-void cmd_zrangebylex(struct exec *x)
-{
-    range(x, 1, (struct query){.range.by = KV_BY_LEX}, 0);
-}
-
-void cmd_zrevrangebylex(struct exec *x)
-{
-    range(x, 1, (struct query){.range.by = KV_BY_LEX, .reverse = true}, 0);
 }
 
 /* ---- counting and removing ---- */

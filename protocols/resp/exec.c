@@ -191,7 +191,9 @@ static bool keys_are_free(const void *exec, const struct partition *p)
 
     if (x->cmd == NULL)
         return false;
-    return x->cmd->id == COMMAND_EXEC ? transaction_keys_are_free(x, p) : slow_command_admits(x, x->cmd, x->argv, x->argc, p);
+    if (x->cmd->id == COMMAND_EXEC)
+        return transaction_keys_are_free(x, p);
+    return slow_command_admits(x, x->cmd, x->argv, x->argc, false, p);
 }
 
 static int enter_one(struct exec *x, uint32_t index, struct partition_guard *g)

@@ -11,6 +11,7 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/scripting/debugger.h"
@@ -46,11 +47,6 @@ static uint64_t work_of(struct exec *x, const struct command *c, const struct sl
     return work == UINT64_MAX ? 0 : work;
 }
 
-uint64_t slow_command_work(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc)
-{
-    return work_of(x, c, argv, argc, false);
-}
-
 bool slow_command_defers_by_keys(struct exec *x)
 {
     return x->guards_count != 0 &&
@@ -63,6 +59,43 @@ static bool has_reserved_guard(const struct exec *x)
         if (x->guards[i].keys_reserved)
             return true;
     return false;
+}
+
+static bool may_be_slow(const struct command *c)
+{
+    return (c->flags & (CMD_SIZED_BY_KEYS | CMD_DECLARES_WORK)) || (c->acl & ACL_JSON);
+}
+
+static bool may_exceed_its_keys(const struct command *c)
+{
+    return c->id == COMMAND_LCS || c->id == COMMAND_SRANDMEMBER || c->id == COMMAND_HRANDFIELD ||
+           c->id == COMMAND_ZRANDMEMBER;
+}
+
+static uint64_t range_work(const struct exec *x, const struct command *c, const struct slice *argv,
+                           uint32_t argc)
+{
+    struct exec probe = *x;
+    struct buf error = {0};
+    uint64_t work;
+
+    probe.cmd = c;
+    probe.argv = argv;
+    probe.argc = argc;
+    probe.r.out = &error;
+    work = c->handler == cmd_lrange ? lrange_work(&probe) : zrange_work(&probe);
+    buf_fini(&error);
+    return work;
+}
+
+/* Beside a reservation, a queued command cannot be deferred, so the size of its keys serves as an upper bound. */
+uint64_t slow_command_work(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc)
+{
+    if (c->handler == cmd_lrange || c->handler == cmd_zrange)
+        return range_work(x, c, argv, argc);
+    if ((c->flags & CMD_SIZED_BY_KEYS) || (may_be_slow(c) && has_reserved_guard(x)))
+        return work_of(x, c, argv, argc, false);
+    return 0;
 }
 
 static bool can_offload(const struct exec *x)
@@ -88,13 +121,19 @@ bool slow_command_defers(struct exec *x, uint64_t work)
 }
 
 /* A negative count of HRANDFIELD may exceed the number of elements; other callers pass at most that. */
-bool slow_command_defers_part(struct exec *x, struct slice key, uint64_t elements)
+uint64_t slow_command_part_work(struct exec *x, struct slice key, uint64_t elements)
 {
     struct kv_value_size size = kv_value_size(exec_kv(x, key), key);
     uint64_t per_element = x->cmd->flags & CMD_WRITE ? WORK_PER_LOOKUP : 2 * WORK_PER_VISIT;
 
-    return size.elements != 0 &&
-           slow_command_defers(x, MIN_OF(elements, SLOW_WORK) * (size.bytes / size.elements + per_element));
+    if (size.elements == 0 || elements < SLOW_ELEMENTS_MIN)
+        return 0;
+    return MIN_OF(elements, SLOW_WORK) * (size.bytes / size.elements + per_element);
+}
+
+bool slow_command_defers_part(struct exec *x, struct slice key, uint64_t elements)
+{
+    return slow_command_defers(x, slow_command_part_work(x, key, elements));
 }
 
 /* New bytes are zeroed, and a value that a reply refers to is copied first. */
@@ -129,13 +168,14 @@ bool command_is_confined(const struct command *c, const struct slice *argv, uint
 
 /* A second slow command cannot reserve the partition, so it is admitted only if it can be offloaded. */
 bool slow_command_admits(const struct exec *x, const struct command *c, const struct slice *argv,
-                         uint32_t argc, const struct partition *p)
+                         uint32_t argc, bool tx_offloads, const struct partition *p)
 {
-    bool may_be_slow = (c->flags & (CMD_SIZED_BY_KEYS | CMD_DECLARES_WORK)) || (c->acl & ACL_JSON);
     struct command_keys keys;
 
     if ((c->flags & CMD_BLOCKING) || !command_is_confined(c, argv, argc) ||
-        !command_keys(c, argv, argc, &keys) || (may_be_slow && (c != x->cmd || !can_offload(x))))
+        !command_keys(c, argv, argc, &keys))
+        return false;
+    if (may_be_slow(c) && !(c == x->cmd ? can_offload(x) : tx_offloads && !may_exceed_its_keys(c)))
         return false;
     EACH_KEY(i, &keys)
     {

@@ -38,9 +38,15 @@ static inline bool slow_command_defers_elements(struct exec *x, struct slice key
     return GM_UNLIKELY(elements >= SLOW_ELEMENTS_MIN) && slow_command_defers_part(x, key, elements);
 }
 
+/* ---- the work of a queued range, from the files of its handler. They may write an error. ---- */
+
+uint64_t slow_command_part_work(struct exec *x, struct slice key, uint64_t elements);
+uint64_t lrange_work(struct exec *x);
+uint64_t zrange_work(struct exec *x);
+
 /* ---- for the dispatcher ---- */
 
-/* The work of a command with CMD_SIZED_BY_KEYS that x runs now or later. */
+/* The work of a command that x has queued. 0 if only its handler can tell, and may still defer it then. */
 uint64_t slow_command_work(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc);
 /* slow_command_defers for x's own such command. Its look-ups also replace exec_note_reads. */
 bool slow_command_defers_by_keys(struct exec *x);
@@ -52,9 +58,10 @@ static inline bool command_names_database(const struct command *c, uint32_t argc
 }
 /* Whether a command uses no keys but those that it names, and only in its session's database. */
 bool command_is_confined(const struct command *c, const struct slice *argv, uint32_t argc);
-/* Whether such a command may enter a partition beside the slow command that has reserved it. */
+/* Whether such a command may enter a partition beside the slow command that has reserved it. `tx_offloads`: it
+ * is queued in a transaction that is offloaded if slow_command_work finds it slow. */
 bool slow_command_admits(const struct exec *x, const struct command *c, const struct slice *argv,
-                         uint32_t argc, const struct partition *p);
+                         uint32_t argc, bool tx_offloads, const struct partition *p);
 /* A session that gives a handler on another thread the database and the rights of x's. */
 void slow_command_stand_in(const struct exec *x, struct session *ret);
 /* For tests: holds an unlocked command until the FIFO named by GOMSG_FAILPOINT_SLOW_COMMAND, if it exists, has

@@ -907,25 +907,34 @@ static bool is_slow(struct exec *x, const struct transaction *tx)
 {
     uint64_t work = tx->bytes + (uint64_t)tx->count * WORK_PER_VISIT;
 
-    if ((tx->flags & CMD_POP) && !tx->writes_more) /* its pops are recorded, each with its own ticket */
-        return false;
-    for (const struct queued *q = tx->queue; (tx->flags & CMD_SIZED_BY_KEYS) && q < tx->queue + tx->count; q++)
-        if ((q->cmd->flags & CMD_SIZED_BY_KEYS) && work < SLOW_WORK)
-            work += slow_command_work(x, q->cmd, q->argv, q->argc);
+    for (const struct queued *q = tx->queue; q < tx->queue + tx->count && work < SLOW_WORK; q++)
+        work += slow_command_work(x, q->cmd, q->argv, q->argc);
     return work >= SLOW_WORK;
 }
 
-static bool runs_beside(struct exec *x, const struct transaction *tx)
+/* A command that the rules no longer allow needs its error. SORT checks rules of its own while it runs. */
+static bool passes_acl(const struct exec *queued)
 {
-    if (x->guards_count == 0 || x->guards[0].stale || !is_slow(x, tx) || x->s->restricted || !offload_allowed(x))
+    return queued->cmd->id != COMMAND_SORT && queued->cmd->id != COMMAND_SORT_RO && acl_allows(queued);
+}
+
+static bool can_offload(const struct exec *x, const struct transaction *tx)
+{
+    if ((tx->flags & CMD_POP) && !tx->writes_more) /* its pops are recorded, each with its own ticket */
         return false;
     for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++) {
         struct exec probe = {.s = x->s, .w = x->w, .cmd = q->cmd, .argv = q->argv, .argc = q->argc};
 
-        if (!offload_needs_only_keys(q->cmd, q->argv, q->argc) || topic_key_is_named(&probe))
+        if (!offload_needs_only_keys(q->cmd, q->argv, q->argc) || topic_key_is_named(&probe) ||
+            (x->s->restricted && !passes_acl(&probe)))
             return false;
     }
-    return true;
+    return offload_allowed(x);
+}
+
+static bool runs_beside(struct exec *x, const struct transaction *tx)
+{
+    return x->guards_count != 0 && !x->guards[0].stale && is_slow(x, tx) && can_offload(x, tx);
 }
 
 bool transaction_list_keys(const struct exec *x, const struct transaction *tx, struct buf *keys)
@@ -939,11 +948,13 @@ bool transaction_list_keys(const struct exec *x, const struct transaction *tx, s
 bool transaction_keys_are_free(const struct exec *x, const struct partition *p)
 {
     const struct transaction *tx = x->s->tx;
+    bool offloads;
 
     if (tx == NULL)
         return false;
+    offloads = !x->s->readonly && can_offload(x, tx);
     for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++)
-        if (!slow_command_admits(x, q->cmd, q->argv, q->argc, p))
+        if (!slow_command_admits(x, q->cmd, q->argv, q->argc, offloads, p))
             return false;
     LIST_FOREACH (node, &tx->watched) {
         const struct watched *wd = LIST_ENTRY(node, struct watched, node);

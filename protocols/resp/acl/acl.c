@@ -494,6 +494,15 @@ bool acl_refuse_queued(struct exec *x)
     return true;
 }
 
+bool acl_allows(const struct exec *x)
+{
+    const struct session *s = x->s;
+    uint32_t at;
+
+    return s->acl == NULL || acl_rules_check_in(s->acl, s->host, session_database(s), x->cmd, x->argv,
+                                                x->argc, &at) == ACL_ALLOWED;
+}
+
 const char *acl_script_error(struct exec *x)
 {
     struct acl *a = x->w->acl;

@@ -53,7 +53,9 @@ struct access_verdict acl_decide(const struct session *s, const struct access_re
 bool acl_refuse(struct exec *x);
 /* Repeats the check in EXEC, because the rules may have changed. */
 bool acl_refuse_queued(struct exec *x);
-/* The same for a command in a script. Returns NULL, or an error text that is valid until the next one. */
+/* Whether that check would pass. It records no denial. */
+bool acl_allows(const struct exec *x);
+/* As acl_refuse_queued, for a command in a script. Returns NULL, or an error text that is valid until the next one. */
 const char *acl_script_error(struct exec *x);
 /* Whether the command may read keys that no argument names. */
 bool acl_reads_all(const struct exec *x);

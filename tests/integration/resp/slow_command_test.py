@@ -119,6 +119,48 @@ def other_clients_are_served_during_a_slow_command():
         assert node.resp().pipeline([("ZCARD", "out"), ("ZCARD", "z"), ("GET", "a")]) == [N, N + 1, b"3"]
 
 
+def transaction(*commands):
+    return [("MULTI",), *(command.split() for command in commands), ("EXEC",)]
+
+
+def restricted_client(node):
+    node.resp().call("ACL", "SETUSER", "u", "on", ">password", "~*", "+@all", "-@dangerous", "+sort")
+    client = node.resp()
+    client.call("AUTH", "u", "password")
+    return client
+
+
+@test(cases={"transactions_on_other_keys_are_served": (False,), "those_of_a_restricted_user_too": (True,)})
+def transactions_beside_each_other(is_restricted):
+    with node_with_failpoint(*ONE_OF_EACH) as (node, failpoint):
+        slow, light = (restricted_client(node) if is_restricted else node.resp() for _ in range(2))
+        add_scored(slow, "z", MANY)
+        add(slow, "RPUSH", "l", MANY)
+        add(slow, "SADD", "s", MANY)
+        small = transaction("HSET h f v", "HGETALL h", "LRANGE none 0 -1", "ZRANGE none 0 x", "HSCAN h 0")
+        for command in ("LRANGE l 0 -1", "ZREVRANGEBYSCORE z inf 0", "ZRANGESTORE o z 0 -1", "ZUNION 1 z"):
+            with failpoint.holding(slow, *transaction(command)):
+                assert light.pipeline(small)[-1][1:3] == [[b"f", b"v"], []]
+                large = node.resp()  # waits, instead of running on the worker
+                large.pipeline(transaction("SSCAN s 0 COUNT 99999")[:-1])
+                large.send(large.encode("EXEC"))
+                assert light.call("PING") == light.call("PING")
+                assert not select.select([large.sock], [], [], 0)[0]
+            [reply] = [slow.reply() for _ in range(3)][-1]
+            assert reply == MANY or len(reply) == MANY
+            assert len(large.reply()[0][1]) == MANY
+
+
+@test
+def a_slow_transaction_obeys_rules_that_changed_after_queuing():
+    with Node(*ONE_OF_EACH).start() as node:
+        root, client = node.resp(), restricted_client(node)
+        add_scored(root, "z")
+        client.pipeline(transaction("ZUNIONSTORE out 1 z")[:-1])
+        root.call("ACL", "SETUSER", "u", "-zunionstore")
+        assert "NOPERM" in str(client.pipeline([("EXEC",)])) and root.call("EXISTS", "out") == 0
+
+
 @test
 def a_pipeline_does_not_carry_a_command_into_reserved_keys():
     with node_with_failpoint(*ONE_OF_EACH) as (node, failpoint):
