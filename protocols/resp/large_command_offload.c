@@ -44,6 +44,7 @@ struct offload {
     struct buf input;           /* owned: what argv points into */
     struct transaction *tx;     /* owned: an EXEC's; NULL: one command */
     bool stale;                 /* it reads from a replica */
+    uint32_t client_pauses;     /* the kinds of CLIENT PAUSE that hold it back */
     struct buf out;
     uint64_t reserved_bytes; /* claimed memory, until the command runs */
     uint64_t began_ns, ns;
@@ -105,7 +106,10 @@ static bool must_wait_long(const struct offload *a)
 /* A busy script unlocks its partitions periodically, but commands still must not run. */
 static bool is_paused(const struct offload *a)
 {
-    return *a->w->front->pauses & (PAUSED_EXCLUSIVE_COMMAND | PAUSED_BUSY_SCRIPT);
+    uint32_t pauses = *a->w->front->pauses;
+
+    return (pauses & (PAUSED_EXCLUSIVE_COMMAND | PAUSED_BUSY_SCRIPT)) ||
+           ((pauses & a->client_pauses) && pause_by_client(a->w->front));
 }
 
 /* SWAPDB may have remapped the index since the command began. */
@@ -389,7 +393,7 @@ static void done(struct bg_job *job)
     offload_free(a);
 }
 
-static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slot)
+static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slot, bool writes)
 {
     a->s = x->s;
     a->slot_version = x->s->slot_version;
@@ -407,6 +411,8 @@ static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slo
                       .slot = slot,
                       .pop = {.front = x->pop.front},
                       .ran = x->ran | x->cmd->flags};
+    if (!x->s->ctl)
+        a->client_pauses = writes ? PAUSED_BY_CLIENT : PAUSED_CLIENT_READS;
     io_timer_init(&a->later, poll_pause);
     a->job.run = run;
     a->job.done = done;
@@ -442,8 +448,9 @@ void offload_start(struct exec *x)
             buf_put_slice(&a->input, x->argv[i]);
         }
     }
-    start(x, a, x->argc,
-          placement_slot(x->argv[keys.first])); /* a command batched with others has not computed its slot */
+    /* A command batched with others has not computed its slot. */
+    start(x, a, x->argc, placement_slot(x->argv[keys.first]),
+          x->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE));
 }
 
 bool offload_will_count(const struct exec *x)
@@ -451,13 +458,13 @@ bool offload_will_count(const struct exec *x)
     return x->outcome == EXEC_BLOCKED && x->s->offload != NULL && x->s->offload->tx == NULL;
 }
 
-void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n)
+void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n, bool writes)
 {
     struct offload *a = mem_zalloc(sizeof(*a));
 
     take_partitions(a, x, n);
     a->tx = tx;
-    start(x, a, 0, x->slot);
+    start(x, a, 0, x->slot, writes);
 }
 
 void offload_abandon(struct session *s)

@@ -20,7 +20,7 @@ void offload_start(struct exec *x);
 /* Whether x has just been offloaded, and is counted when it ends. */
 bool offload_will_count(const struct exec *x);
 /* As offload_start, for an EXEC whose n partitions are in w->indexes. Takes ownership of tx. */
-void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n);
+void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n, bool writes);
 /* Appends a struct slice for each key. False: the command that x is about to run needs all keys of its partitions. */
 bool offload_list_keys(const struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc,
                        struct buf *keys);

@@ -1143,7 +1143,7 @@ void cmd_exec(struct exec *x)
         if (err == 0) {
             s->tx = NULL;
             s->in_multi = false;
-            offload_start_transaction(x, tx, n);
+            offload_start_transaction(x, tx, n, tx->flags & (CMD_WRITE | CMD_MAY_REPLICATE));
             return;
         }
         transaction_drop(s);

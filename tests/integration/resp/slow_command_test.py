@@ -191,6 +191,24 @@ def watchers_and_blocked_clients_see_the_result():
         assert popper.reply() == [b"awaited", b"m0", b"0"]
 
 
+@test(cases={"a_waiting_slow_write_obeys_client_pause": (False,), "a_waiting_transaction_too": (True,)})
+def client_pause(in_transaction):
+    with node_with_failpoint(*ONE_OF_EACH) as (node, failpoint):
+        slow, admin_client, writer = node.resp(), node.resp(), node.resp()
+        add_scored(slow, "z")
+        add_scored(slow, "y")
+        *queued, last = transaction("ZUNIONSTORE out 1 y") if in_transaction else [("ZUNIONSTORE", "out", 1, "y")]
+        writer.pipeline(queued)
+        with failpoint.holding(slow, ("ZUNION", 1, "z")):
+            writer.send(writer.encode(*last))
+            assert admin_client.call("PING") == admin_client.call("PING")
+            admin_client.call("CLIENT", "PAUSE", 999_000, "WRITE")
+        assert len(slow.reply()) == len(slow.call("ZUNION", 1, "z")) == N
+        assert admin_client.call("EXISTS", "out") == 0
+        admin_client.call("CLIENT", "UNPAUSE")
+        assert writer.reply() in (N, [N])
+
+
 SCRIPT = "redis.call('SET', 'a', 1) return redis.call('ZUNIONSTORE', 'out', 1, 'z')"
 UNION = ("ZUNIONSTORE", "out", 1, "z")
 
