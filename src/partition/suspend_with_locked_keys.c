@@ -147,10 +147,20 @@ void reservation_finish_unlocked(struct reservation *r)
     running = NULL;
 }
 
+/* Nothing is evicted from a reserved partition, so its writers would exceed the limit without bound. */
+static bool eviction_is_behind(const struct partitions *ps, uint32_t db)
+{
+    enum { EXCESS_SHARE = 8 };
+    const struct memory_pool *pool = &ps->pools[pool_of(ps, db)];
+
+    return ALOADX(&pool->owed) > (int64_t)(ALOADX(&pool->limit) / EXCESS_SHARE);
+}
+
 /* Serving a blocked client may write to any key, so it has to wait too. */
 bool partition_key_is_free(const struct partition *p, uint32_t db, struct slice key, bool writes)
 {
-    return !kv_isolation_has(p->isolation, key) && !(writes && kv_key_is_awaited(p->kv, db, key));
+    return !kv_isolation_has(p->isolation, key) &&
+           !(writes && (kv_key_is_awaited(p->kv, db, key) || eviction_is_behind(p->ps, db)));
 }
 
 /* Only a caller with all keys may start a change capture. */

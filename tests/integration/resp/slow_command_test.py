@@ -5,6 +5,7 @@ partition, all clients share its worker and its partition lock."""
 
 import contextlib
 import errno
+import itertools
 import os
 import select
 import site
@@ -207,6 +208,23 @@ def client_pause(in_transaction):
         assert admin_client.call("EXISTS", "out") == 0
         admin_client.call("CLIENT", "UNPAUSE")
         assert writer.reply() in (N, [N])
+
+
+@test
+def writers_wait_when_a_slow_command_holds_up_eviction():
+    limit = ("--kv.maxmemory=2MiB", "--kv.maxmemory_policy=volatile-lru")
+    with node_with_failpoint(*ONE_OF_EACH, *limit) as (node, failpoint):
+        slow, writer, reader, names = node.resp(), node.resp(), node.resp(), itertools.count()
+
+        def write_waits():
+            writer.send(writer.encode("SET", next(names), "v" * 30000, "EX", 999))
+            return not select.select([writer.sock], [], [], 1)[0] or writer.reply() != b"OK"
+
+        add_scored(slow, "z")
+        with failpoint.holding(slow, ("ZUNION", 1, "z")):
+            eventually(write_waits, every=0.005)
+            assert reader.call("EXISTS", 0) == 1
+        assert len(slow.reply()) == N and writer.reply() == b"OK"
 
 
 SCRIPT = "redis.call('SET', 'a', 1) return redis.call('ZUNIONSTORE', 'out', 1, 'z')"
