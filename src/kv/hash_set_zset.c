@@ -109,7 +109,14 @@ static void replace_compact(struct kv_ref *r, struct compact *c, size_t bytes_be
     *r->kv->bytes += compact_bytes(c) - bytes_before;
 }
 
-static inline bool put_element(struct kv_ref *r, enum kv_type type, struct slice name, struct slice value)
+static struct slice value_of_pair(const struct compact *c, uint32_t at)
+{
+    (void)compact_next(c, &at);
+    return compact_next(c, &at);
+}
+
+static inline enum put_result put_element(struct kv_ref *r, enum kv_type type, struct slice name,
+                                          struct slice value)
 {
     unsigned parts = elements_parts(type);
     struct kv *kv = r->kv;
@@ -128,10 +135,12 @@ static inline bool put_element(struct kv_ref *r, enum kv_type type, struct slice
     c = entry_object(r->e);
     found = find_compact(r->e, name, &at);
     if (found && parts == 1)
-        return false;
+        return PUT_UNCHANGED;
     if (found ? type == KV_HASH && value.len > FORM(kv, hash_listpack_max_value)
               : !stays_compact(kv, c, type, name, value))
         return members_put(kv, grow(kv, r->e), name, value);
+    if (found && slice_eq(value_of_pair(c, at), value))
+        return PUT_UNCHANGED;
     before = compact_bytes(c);
     if (type == KV_ZSET) {
         if (found)
@@ -148,18 +157,19 @@ static inline bool put_element(struct kv_ref *r, enum kv_type type, struct slice
         c = compact_append(c->other ? c : intset_to_items(c), name);
     }
     replace_compact(r, c, before);
-    return !found;
+    return found ? PUT_REPLACED : PUT_NEW;
 }
 
 bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct slice value)
 {
-    bool is_internal = r->db_index == KV_DB_INTERNAL, is_new;
+    bool is_internal = r->db_index == KV_DB_INTERNAL;
+    enum put_result result;
 
     if (GM_UNLIKELY(is_internal))
         kv_supersede_internal_element(r, name, &value);
-    is_new = put_element(r, type, name, value);
-    r->kv->superseded += !is_new && type != KV_SET && !is_internal;
-    return is_new;
+    result = put_element(r, type, name, value);
+    r->kv->superseded += result == PUT_REPLACED && !is_internal;
+    return result == PUT_NEW;
 }
 
 static inline bool drop_element(struct kv_ref *r, struct slice name)

@@ -174,7 +174,7 @@ static struct doc_value *follow(const struct doc_value *parent, const struct doc
     return &parent->items[step->large];
 }
 
-static bool apply_edit(struct doc_value *root, struct doc_edit *e, uint64_t *bytes)
+static bool apply_edit(struct doc_value *root, struct doc_edit *e, uint64_t *bytes, uint64_t *superseded)
 {
     struct doc_value *parent = NULL, *target = root, *step = NULL;
 
@@ -185,6 +185,7 @@ static bool apply_edit(struct doc_value *root, struct doc_edit *e, uint64_t *byt
         parent = target;
         target = follow(parent, step);
     }
+    *superseded += target != NULL && e->operation != DOC_APPEND && e->operation != DOC_INSERT;
     if (e->operation == DOC_INSERT)
         return parent != NULL && insert(parent, step, &e->argument, bytes);
     if (e->operation == DOC_DELETE)
@@ -210,8 +211,7 @@ int doc_apply_edits(struct doc_value *root, struct slice edits, uint64_t *bytes,
         struct doc_edit e;
 
         err = doc_edit_read(&r, &e);
-        *superseded += err == 0 && e.operation != DOC_APPEND && e.operation != DOC_INSERT;
-        if (err == 0 && !apply_edit(root, &e, bytes))
+        if (err == 0 && !apply_edit(root, &e, bytes, superseded))
             err = ERR_MISMATCH;
         doc_edit_fini(&e);
     }

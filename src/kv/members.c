@@ -114,7 +114,8 @@ static void sort(struct kv *kv, struct members *m, void (*fn)(struct order *o, d
     *kv->bytes += order_bytes(m->order) - before;
 }
 
-static bool put_hashed(struct kv *kv, struct members *m, struct slice name, struct slice value, uint64_t hash)
+static enum put_result put_hashed(struct kv *kv, struct members *m, struct slice name, struct slice value,
+                                  uint64_t hash)
 {
     table_slot *slot = find(m, hash, &name);
     size_t size = element_size(m->pairs, name, value), old_size;
@@ -127,18 +128,20 @@ static bool put_hashed(struct kv *kv, struct members *m, struct slice name, stru
         table_insert(&m->table, hash, e);
         count(kv, m, size, 0);
         sort(kv, m, order_insert, value, e);
-        return true;
+        return PUT_NEW;
     }
     if (!m->pairs)
-        return false;
+        return PUT_UNCHANGED;
     old = table_slot_entry(*slot);
     element_name(old, true, &old_value);
+    if (slice_eq(old_value, value))
+        return PUT_UNCHANGED;
     old_size = element_size(true, name, old_value);
     sort(kv, m, order_remove, old_value, old);
     if (size_class(size) == size_class(old_size) && !kv_is_pinned(kv, old)) {
         element_write(old, true, name, value);
         sort(kv, m, order_insert, value, old);
-        return false;
+        return PUT_REPLACED;
     }
     e = mem_alloc(size_class(size));
     element_write(e, true, name, value);
@@ -146,10 +149,10 @@ static bool put_hashed(struct kv *kv, struct members *m, struct slice name, stru
     count(kv, m, size, old_size);
     sort(kv, m, order_insert, value, e);
     kv_let_go(kv, mem_free, old, false);
-    return false;
+    return PUT_REPLACED;
 }
 
-bool members_put(struct kv *kv, struct members *m, struct slice name, struct slice value)
+enum put_result members_put(struct kv *kv, struct members *m, struct slice name, struct slice value)
 {
     return put_hashed(kv, m, name, value, hash_bytes(name.data, name.len));
 }
@@ -173,8 +176,7 @@ int members_put_all(struct kv *kv, struct members *m, struct reader *rd)
         for (unsigned i = 0; i < n; i++)
             table_prefetch_entry(&m->table, hashes[i]);
         for (unsigned i = 0; i < n; i++)
-            if (!put_hashed(kv, m, names[i], values[i], hashes[i]) && m->pairs)
-                kv->superseded++;
+            kv->superseded += put_hashed(kv, m, names[i], values[i], hashes[i]) == PUT_REPLACED;
     }
     return 0;
 }

@@ -292,7 +292,8 @@ struct members {
 };
 struct members *members_new(enum kv_type type);
 void members_free(void *m);
-bool members_put(struct kv *kv, struct members *m, struct slice name, struct slice value); /* true: it is new */
+enum put_result { PUT_NEW, PUT_UNCHANGED, PUT_REPLACED };
+enum put_result members_put(struct kv *kv, struct members *m, struct slice name, struct slice value);
 /* All that an effect still lists, looking ahead (P19): a snapshot's effect may have a thousand. ERR_CORRUPT. */
 int members_put_all(struct kv *kv, struct members *m, struct reader *rd);
 bool members_get(const struct members *m, struct slice name, struct slice *ret_value);

@@ -106,16 +106,30 @@ static struct blob *writable_blob(struct kv *kv, struct kv_entry *e)
     return b;
 }
 
-static void put_value(struct kv_ref *r, struct slice value, int64_t expire_at)
+/* `number` is the value if its encoding is ENC_INT. */
+static inline bool has_value(const struct kv_ref *r, struct slice value, enum kv_encoding encoding,
+                             int64_t number)
+{
+    if (entry_type(r->e) != KV_STRING)
+        return false;
+    if (entry_encoding(r->e) == ENC_INT)
+        return encoding == ENC_INT && (int64_t)entry_payload(r->e) == number;
+    return slice_eq(kv_string_bytes(r->kv, r->e), value);
+}
+
+/* `is_patch`: the caller has decided whether the old value is superseded. */
+static void put_value(struct kv_ref *r, struct slice value, int64_t expire_at, bool is_patch)
 {
     struct kv_entry *e = r->e;
-    int64_t number;
+    int64_t number = 0;
     enum kv_encoding encoding;
 
     if (is_integer(value, &number))
         encoding = ENC_INT;
     else
         encoding = value.len <= ENTRY_INLINE_MAX ? ENC_RAW : ENC_BLOB;
+    if (e != NULL && !is_patch && !has_value(r, value, encoding, number))
+        kv_ref_supersede(r);
 
     /* In place where shape and size class stay the same. */
     if (e != NULL && entry_type(e) == KV_STRING && entry_encoding(e) == encoding &&
@@ -173,9 +187,7 @@ static void put_value(struct kv_ref *r, struct slice value, int64_t expire_at)
 
 void kv_string_put(struct kv_ref *r, struct slice value, int64_t expire_at)
 {
-    if (r->e != NULL)
-        kv_ref_supersede(r);
-    put_value(r, value, expire_at);
+    put_value(r, value, expire_at, false);
 }
 
 /* Makes a string a blob of at least `room` bytes, at least doubling when it grows, and returns it. */
@@ -233,7 +245,8 @@ int kv_string_put_range(struct kv_ref *r, uint64_t offset, struct slice part)
             memcpy(value, now.data, now.len);
         if (part.len != 0)
             memcpy(value + offset, part.data, part.len);
-        put_value(r, slice_of(value, (size_t)MAX_OF(end, old)), r->e == NULL ? 0 : entry_expire_at(r->e));
+        put_value(r, slice_of(value, (size_t)MAX_OF(end, old)), r->e == NULL ? 0 : entry_expire_at(r->e),
+                  true);
         r->e->flags |= patches ? ENTRY_PATCHED : 0;
     } else {
         struct blob *b = make_blob(r, (size_t)MAX_OF(end, old));

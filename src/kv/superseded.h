@@ -2,8 +2,8 @@
  * deletions, expiry and eviction. Erasure rewrites a partition only after such a change (partition/erase.h).
  * Commands and replay count alike, so every replica decides for itself.
  *
- * New keys, new elements, appends, TTLs and the delivery state of stream groups supersede nothing.
- * superseded.c has the rules for the internal database. */
+ * New keys, new elements, appends, TTLs and the delivery state of stream groups supersede nothing. Neither does
+ * a string or a field that is set to the value that it has. superseded.c has the rules for the internal database. */
 #ifndef GM_KV_SUPERSEDED_H
 #define GM_KV_SUPERSEDED_H
 

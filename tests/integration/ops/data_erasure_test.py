@@ -191,7 +191,10 @@ def additions_and_bookkeeping_rewrite_no_keys():
         redis, kafka, producer = node.resp(), node.kafka(), Producer(Brokers([node.ports["kafka"]]), "txn")
         create(kafka, "t", {})
         producer.init()
+        redis.call("JSON.SET", "{b}j", "$", "{}")
         for i in range(2):
+            for command in ("SET {b}alive 1 EX 999", "HSET {b}h alive yes", f"JSON.SET {{b}}j $.m{i} 1"):
+                redis.call(*command.split())
             for command in (f"SET {{b}}{i} v EX 999", "RPUSH {b}l v", "XADD {b}x * f v", f"HSET {{b}}h {i} v"):
                 redis.call(*command.split())
             for group in range(8):

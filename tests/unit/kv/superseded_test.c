@@ -60,6 +60,21 @@ Test(superseded, strings_and_keys)
     SUPERSEDES(kv_db_flush(&f.c));
 }
 
+Test(superseded, an_equal_string_supersedes_nothing)
+{
+    static uint8_t blob[1000];
+    const struct slice values[] = {S("7"), S("8"), S("08"), S("text"), S("tex"), S(""), slice_of(blob, sizeof(blob))};
+
+    ADDS(kv_hash_set(&f.c, KEY, ITEMS(S("f"), S("7")), 1, &n));
+    for (size_t i = 0; i < ARRAY_LEN(values); i++) {
+        SUPERSEDES(kv_string_set(&f.c, KEY, values[i], 0));
+        ADDS(kv_string_set(&f.c, KEY, values[i], 0));
+        ADDS(kv_string_set(&f.c, KEY, values[i], f.c.now_ms + 1000));
+    }
+    blob[sizeof(blob) - 1] = 1;
+    SUPERSEDES(kv_string_set(&f.c, KEY, slice_of(blob, sizeof(blob)), 0));
+}
+
 Test(superseded, elements_in_both_encodings)
 {
     const char long_name[] = "a name that is too long for the compact encoding of a hash or a set";
@@ -67,6 +82,7 @@ Test(superseded, elements_in_both_encodings)
 
     for (int i = 0; i < 2; i++) {
         ADDS(kv_hash_set(&f.c, keys[i], ITEMS(other[i], S("v")), 1, &n));
+        ADDS(kv_hash_set(&f.c, keys[i], ITEMS(S("f"), S("old")), 1, &n));
         ADDS(kv_hash_set(&f.c, keys[i], ITEMS(S("f"), S("old")), 1, &n));
         SUPERSEDES(kv_hash_set(&f.c, keys[i], ITEMS(S("f"), S("new")), 1, &n));
         SUPERSEDES(kv_hash_del(&f.c, keys[i], ITEMS(S("f")), 1, &n));
