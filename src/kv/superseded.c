@@ -38,6 +38,19 @@ static struct slice metadata_of(struct slice offset)
     return slice_of(offset.data + at, offset.len - at);
 }
 
+/* Kafka Streams commits its stream time with every offset: a version byte and a be64 timestamp in Base64
+ * (TopicPartitionMetadata.encode). That is a position, like the offset. */
+static bool is_stream_time(struct slice metadata)
+{
+    return metadata.len == 12 &&
+           (slice_begins_with(metadata, SLICE_LIT("AQAA")) || slice_begins_with(metadata, SLICE_LIT("AgAA")));
+}
+
+static bool replaces_metadata(struct slice old, struct slice replacement)
+{
+    return old.len != 0 && !is_stream_time(old) && !slice_eq(old, replacement);
+}
+
 void kv_supersede_internal_element(const struct kv_ref *r, struct slice name, const struct slice *new_value)
 {
     bool is_offset = is_group(r->key) && name.len != 0 && name.data[0] == OFFSET_FIELD_TAG;
@@ -48,8 +61,7 @@ void kv_supersede_internal_element(const struct kv_ref *r, struct slice name, co
     if (new_value == NULL)
         r->kv->superseded++;
     else if (is_offset)
-        r->kv->superseded +=
-            metadata_of(old).len != 0 && !slice_eq(metadata_of(old), metadata_of(*new_value));
+        r->kv->superseded += replaces_metadata(metadata_of(old), metadata_of(*new_value));
     else
         r->kv->superseded += old.len != 0;
 }

@@ -63,7 +63,8 @@ Test(superseded, strings_and_keys)
 Test(superseded, an_equal_string_supersedes_nothing)
 {
     static uint8_t blob[1000];
-    const struct slice values[] = {S("7"), S("8"), S("08"), S("text"), S("tex"), S(""), slice_of(blob, sizeof(blob))};
+    const struct slice values[] = {
+        S("7"), S("8"), S("08"), S("text"), S("tex"), S(""), slice_of(blob, sizeof(blob))};
 
     ADDS(kv_hash_set(&f.c, KEY, ITEMS(S("f"), S("7")), 1, &n));
     for (size_t i = 0; i < ARRAY_LEN(values); i++) {
@@ -117,9 +118,20 @@ Test(superseded, streams)
     SUPERSEDES(kv_stream_trim(&f.c, KEY, &(struct kv_stream_trim){.by = KV_TRIM_LENGTH, .length = 1}, &n));
 }
 
+#define OFFSET(position, metadata) ITEMS(S("o....topic"), S("topic id" position "epoccommitms" metadata))
+
+Test(superseded, the_stream_time_of_kafka_streams_is_a_position)
+{
+    f.c.db = KV_DB_INTERNAL;
+    ADDS(kv_hash_set(&f.c, S("group:g"), OFFSET("00000001", "AQAAAYHfB4hl"), 1, &n));
+    ADDS(kv_hash_set(&f.c, S("group:g"), OFFSET("00000002", "AgAAAYHfB4hm"), 1, &n));
+    ADDS(kv_hash_set(&f.c, S("group:g"), OFFSET("00000003", "AgAAAYHfB4hnAAAAAQ=="), 1, &n));
+    SUPERSEDES(kv_hash_set(&f.c, S("group:g"), OFFSET("00000004", "twelve bytes"), 1, &n));
+    SUPERSEDES(kv_hash_set(&f.c, S("group:g"), OFFSET("00000005", "AgAAAYHfB4ho"), 1, &n));
+}
+
 Test(superseded, only_client_data_of_the_internal_database)
 {
-#define OFFSET(position, metadata) ITEMS(S("o....topic"), S("topic id" position "epoccommitms" metadata))
     f.c.db = KV_DB_INTERNAL;
     ADDS(kv_hash_set(&f.c, S("group:g"), OFFSET("00000001", ""), 1, &n));
     ADDS(kv_hash_set(&f.c, S("group:g"), OFFSET("00000002", "secret"), 1, &n));
