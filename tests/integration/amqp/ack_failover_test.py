@@ -140,7 +140,20 @@ def sync_marks(node: Node) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in (data / "ledger", *data.glob("*journal*"))}
 
 
-def as_if_power_was_cut(node: Node, marks: dict[Path, bytes]) -> None:
+def pin_segments(node: Node) -> dict[Path, Path]:
+    """Hard links by original path. A late follower starts sync rounds even with log.fsync never, and the node
+    then unlinks the dropped segments. They have to come back with the manifest that lists them."""
+    segments = list(Path(node.data).glob("p-*/queue/*/*.log"))
+    links = {path: Path(node.root, f"segment-{i}") for i, path in enumerate(segments)}
+    for path, link in links.items():
+        link.hardlink_to(path)
+    return links
+
+
+def as_if_power_was_cut(node: Node, marks: dict[Path, bytes], segments: dict[Path, Path]) -> None:
+    for path, link in segments.items():
+        path.unlink(missing_ok=True)
+        link.rename(path)
     for path in sync_marks(node):
         path.unlink()
     for path, content in marks.items():
@@ -158,7 +171,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         synced(cluster)
         for n in nodes:
             n.ctl("config", "set", "log.fsync", "never")
-        marks = [sync_marks(n) for n in nodes]
+        marks, segments = [sync_marks(n) for n in nodes], [pin_segments(n) for n in nodes]
         c, p = amqp(nodes[0]), amqp(nodes[0])
         c.consume(queue, no_ack=True)
         for _ in range(15):
@@ -168,8 +181,8 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         eventually(lambda: glob.glob(os.path.join(nodes[0].data, "p-*/queue/*/checkpoint")))
         for n in nodes:
             n.kill()
-        for n, its_marks in zip(nodes, marks):
-            as_if_power_was_cut(n, its_marks)
+        for n, its_marks, its_segments in zip(nodes, marks, segments):
+            as_if_power_was_cut(n, its_marks, its_segments)
             n.start()
         eventually(lambda: healthy(cluster), 60, retry=UNREACHABLE)
         move(cluster, queue, nodes[1])
