@@ -126,6 +126,16 @@ static inline struct amqp_op *add_op(struct amqp_batch *b, struct amqp_batch_par
     return &b->ops[index];
 }
 
+void amqp_batch_reserve(struct amqp_batch *b, uint64_t ops)
+{
+    uint64_t cap = MAX_OF(b->op_count, 1u) + ops;
+
+    if (cap <= b->op_cap || cap > UINT32_MAX / 2)
+        return;
+    b->op_cap = (uint32_t)cap;
+    b->ops = mem_realloc(b->ops, cap * sizeof(*b->ops));
+}
+
 void amqp_batch_keep(struct amqp_batch *b, struct buf *bytes)
 {
     ARRAY_ROOM(b->bodies, b->body_count, b->body_cap);

@@ -152,6 +152,8 @@ struct amqp_round {
 };
 
 struct amqp_batch *amqp_batch_get(struct amqp_session *s); /* the session's, made on demand */
+/* Makes room for this many more ops, so that gathering them does not copy the array at each doubling. */
+void amqp_batch_reserve(struct amqp_batch *b, uint64_t ops);
 /* Bytes that a publish points to, to be freed with the batch. */
 void amqp_batch_keep(struct amqp_batch *b, struct buf *bytes);
 /* Gathers a publish to these targets. The slices are borrowed; `body` (may be NULL) is taken over when they

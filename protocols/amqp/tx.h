@@ -17,7 +17,8 @@ struct amqp_tx {
     uint32_t settle_count, settle_cap;
     enum { TX_OPEN, TX_PUBLISHING, TX_PUBLISHED } stage; /* of a commit */
     int err;                                             /* of its publishes */
-    uint64_t whole; /* id of the only queue involved, if local; otherwise 0 */
+    uint64_t local_copies; /* of a commit's messages, for queues that are led here */
+    uint64_t whole;        /* id of the only queue involved, if local; otherwise 0 */
 };
 
 int amqp_tx_publish(struct amqp_channel *ch); /* buffers the completed message */

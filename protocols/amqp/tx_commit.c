@@ -14,10 +14,9 @@
  * If only one local queue is involved, publishes and acks form one batch in its log, which is atomic across a
  * crash. Different queues have no common log. If one fails during a commit (another node refuses, a leader
  * dies), only some publishes may remain. RabbitMQ does the same and calls it a partial tx completion. */
-#include <stdlib.h>
-
 #include "base/memory_budget.h"
 #include "base/err.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
@@ -38,19 +37,12 @@ int amqp_on_tx_select(struct amqp_channel *ch, const struct amqp_tx_select *m)
     return 0;
 }
 
-/* One message for one queue that is led here. */
+/* The messages for one queue that is led here. */
 struct tx_need {
-    uint64_t queue_id;
-    size_t size;
-    bool commit; /* it has to reach level quorum */
+    struct map_slot slot; /* the queue's id */
+    struct queue_bodies bodies;
+    bool commit; /* they have to reach level quorum */
 };
-
-static int compare_needs(const void *a, const void *b)
-{
-    const struct tx_need *x = a, *y = b;
-
-    return x->queue_id < y->queue_id ? -1 : x->queue_id > y->queue_id;
-}
 
 /* A commit is one batch, whose arrays grow by doubling. Nothing is reserved, so a commit rechecks after a
  * wait. */
@@ -61,13 +53,14 @@ static bool batch_fits(uint64_t messages, uint64_t copies)
     return bytes < BUDGET_LARGE || budget_limit() == 0 || budget_used() + bytes <= budget_limit();
 }
 
-/* Fills *ret with struct tx_need, sorted by queue. Sets *ret_remote if some messages may go elsewhere.
+/* Fills *ret with struct tx_need. Sets *ret_remote if some messages may go elsewhere.
  * Returns false after failing the channel if a message is invalid. */
-static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_remote)
+static bool collect_needs(struct amqp_channel *ch, struct map *ret, bool *ret_remote)
 {
     struct amqp_tx *tx = ch->tx;
     uint64_t copies = 0;
 
+    tx->local_copies = 0;
     for (uint32_t i = 0; i < tx->publish_count; i++) {
         struct amqp_route *temporary;
         bool persistent;
@@ -78,12 +71,16 @@ static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_re
         *ret_remote |= route->by_chance; /* it is routed again when it is published */
         for (uint32_t k = 0; k < route->count; k++) {
             const struct amqp_target *t = &route->targets[k];
-            struct tx_need need = {t->queue_id, tx->publishes[i].body.len, persistent && t->durable};
+            struct tx_need *need;
 
-            if (t->stream || amqp_is_remote(ch->session->aw, t->partition, t->home, t->queue_id))
+            if (t->stream || amqp_is_remote(ch->session->aw, t->partition, t->home, t->queue_id)) {
                 *ret_remote = true;
-            else
-                buf_put(ret, &need, sizeof(need));
+                continue;
+            }
+            need = map_insert(ret, t->queue_id, sizeof(*need));
+            queue_bodies_add(&need->bodies, tx->publishes[i].body.len);
+            need->commit |= persistent && t->durable;
+            tx->local_copies++;
         }
         copies += route->count;
         amqp_route_free(temporary);
@@ -93,73 +90,65 @@ static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_re
             return false;
         }
     }
-    if (ret->len != 0)
-        qsort(ret->data, ret->len / sizeof(struct tx_need), sizeof(struct tx_need), compare_needs);
     return true;
 }
 
 /* Checks whether a queue would accept these messages. Returns 0, AMQP_AGAIN or an error. */
-static int check_queue(struct amqp_session *s, const struct topo_queue *tq, const struct tx_need *needs,
-                       size_t n)
+static int check_queue(struct amqp_session *s, const struct topo_queue *tq, const struct tx_need *need)
 {
     struct partition_guard g;
     struct queue *q;
-    struct queue_bodies bodies = {0};
-    bool commit = false;
     int err = amqp_session_enter_queue(s, tq, &g);
 
     if (err == ERR_PARKED)
         return AMQP_AGAIN;
     if (err < 0)
         return amqp_is_role_error(s->aw, err) ? 0 : err; /* the leader moved; it will be forwarded */
-    for (size_t i = 0; i < n; i++) {
-        queue_bodies_add(&bodies, needs[i].size);
-        commit |= needs[i].commit;
-    }
     q = amqp_queue_enter(s, partition_queues(g.p), tq->id, &err);
     if (q != NULL)
-        err = commit && !partition_quorum_ok(g.p) ? ERR_NO_REPLICAS : queue_would_take(q, &bodies);
+        err =
+            need->commit && !partition_quorum_ok(g.p) ? ERR_NO_REPLICAS : queue_would_take(q, &need->bodies);
     (void)partition_leave(&g);
     return err == ERR_NOT_FOUND ? 0 : err;
 }
 
 /* The id of the only queue that the transaction touches, if this node leads it; otherwise 0. */
-static uint64_t only_queue(const struct amqp_channel *ch, const struct tx_need *needs, size_t n)
+static uint64_t only_queue(const struct amqp_channel *ch, const struct map *needs)
 {
-    if (n == 0 || needs[0].queue_id != needs[n - 1].queue_id)
+    uint64_t id;
+
+    if (needs->count != 1)
         return 0;
+    id = map_key(map_next(needs, NULL));
     for (uint32_t i = 0; i < ch->tx->settle_count; i++) {
         const struct amqp_source *src = &ch->sources[ch->tx->settles[i].handle.consumer];
 
-        if (src->queue_id != needs[0].queue_id || src->attachment != NULL)
+        if (src->queue_id != id || src->attachment != NULL)
             return 0;
     }
-    return needs[0].queue_id;
+    return id;
 }
 
 /* Returns AMQP_AGAIN, or 0 if the checks passed or the channel was failed. */
 static int precheck(struct amqp_channel *ch)
 {
     struct amqp_session *s = ch->session;
-    struct buf needs = {0};
+    struct map needs = {0};
     bool remote = false;
     int err = 0;
 
     if (ch->tx->publish_count != 0 && !partitions_view_is_current(s->front->o.partitions))
         return amqp_block_for_view(s, true);
     if (collect_needs(ch, &needs, &remote)) {
-        const struct tx_need *all = (const struct tx_need *)needs.data;
-        size_t n = needs.len / sizeof(*all);
+        const struct tx_need *need = NULL;
 
         s->method = AMQP_ID_tx_commit;
-        ch->tx->whole = remote ? 0 : only_queue(ch, all, n);
-        for (size_t i = 0, k; i < n && err == 0; i = k) {
-            const struct topo_queue *tq = topo_queue_by_id(amqp_session_view(s), all[i].queue_id);
+        ch->tx->whole = remote ? 0 : only_queue(ch, &needs);
+        while (err == 0 && (need = map_next(&needs, need)) != NULL) {
+            const struct topo_queue *tq = topo_queue_by_id(amqp_session_view(s), map_key(&need->slot));
             char text[AMQP_RS_MAX];
 
-            for (k = i + 1; k < n && all[k].queue_id == all[i].queue_id; k++)
-                ;
-            err = tq == NULL ? 0 : check_queue(s, tq, &all[i], k - i);
+            err = tq == NULL ? 0 : check_queue(s, tq, need);
             if (err == ERR_NOMEM)
                 err = amqp_block_with_content(s, 0) ? AMQP_AGAIN : err;
             else if (amqp_may_block(s, err))
@@ -171,7 +160,7 @@ static int precheck(struct amqp_channel *ch)
             }
         }
     }
-    buf_fini(&needs);
+    map_fini(&needs);
     return err == AMQP_AGAIN ? AMQP_AGAIN : 0;
 }
 
@@ -187,6 +176,7 @@ static void publish(struct amqp_channel *ch)
 
     amqp_batch_get(s)->transaction = ch;
     amqp_batch_get(s)->whole = tx->whole;
+    amqp_batch_reserve(amqp_batch_get(s), tx->local_copies);
     tx->stage = TX_PUBLISHING;
     for (uint32_t i = 0; i < tx->publish_count && is_open(ch); i++) {
         ch->content = tx->publishes[i];
