@@ -308,6 +308,7 @@ void shared_bodies_tick(struct log_store *s)
 {
     bool deleted = false;
 
+    shared_bodies_unload_recent(s);
     if (__atomic_exchange_n(&s->bodies.has_lost, false, __ATOMIC_ACQ_REL))
         body_holds_mark_suspects(s);
     while (delete_one(s))
@@ -412,8 +413,9 @@ void shared_bodies_init(struct log_store *s)
 
 void shared_bodies_fini(struct log_store *s)
 {
+    shared_bodies_unload_recent(s);
     for (struct body_slot *slot = NULL; (slot = next_body(s, slot)) != NULL;) {
-        mem_free(slot->body->bytes);
+        mem_free(slot->body->copy.bytes);
         body_free(slot->body);
     }
     map_fini(&s->bodies.table);

@@ -16,7 +16,7 @@
 #include "base/rand.h"
 #include "log/private.h"
 
-enum { VERIFY_BLOCK = 256 << 10, WORKER_READ_MAX = 1 << 20 };
+enum { VERIFY_BLOCK = 256 << 10, WORKER_READ_MAX = 1 << 20, OPEN_FILES_MAX = 64 };
 
 /* ---- writing ---- */
 
@@ -237,7 +237,7 @@ static int read_cached(int fd, uint8_t *to, size_t len)
     return got == (ssize_t)len ? 0 : ERR_AGAIN;
 }
 
-static int read_whole(struct shared_body *b, bool may_wait, uint8_t **ret)
+static int read_whole(struct shared_body *b, bool may_wait, struct body_copy *ret)
 {
     const struct body_ref ref = b->ref;
     int fd, err;
@@ -247,52 +247,101 @@ static int read_whole(struct shared_body *b, bool may_wait, uint8_t **ret)
     fd = open_file(b, O_RDONLY);
     if (fd < 0)
         return end_read(b, fd, fd);
-    *ret = mem_alloc(ref.size);
-    err = may_wait ? file_pread_all(fd, *ret, ref.size, 0) : read_cached(fd, *ret, ref.size);
-    return end_read(b, fd, err == 0 && crc32c(0, *ret, ref.size) != ref.crc ? ERR_CORRUPT : err);
+    ret->bytes = mem_alloc(ref.size);
+    err = may_wait ? file_pread_all(fd, ret->bytes, ref.size, 0) : read_cached(fd, ret->bytes, ref.size);
+    if (err != 0 || crc32c(0, ret->bytes, ref.size) != ref.crc)
+        return end_read(b, fd, err != 0 ? err : ERR_CORRUPT);
+    ret->fd = fd;
+    return 0;
 }
 
-/* Becomes a reader of the copy in memory, which is *bytes if there is none yet. False: neither exists. */
-static bool join_readers(struct shared_body *b, uint8_t **bytes, struct slice *ret)
+static void body_copy_fini(struct body_copy *copy)
 {
+    if (copy->bytes != NULL && copy->fd >= 0)
+        close(copy->fd);
+    mem_free(copy->bytes);
+}
+
+/* Becomes a reader of the copy in memory, and takes *copy if there is none yet. False: neither exists. */
+static bool join_readers(struct shared_body *b, struct body_copy *copy, struct slice *ret)
+{
+    struct shared_bodies *all = &b->store->bodies;
     bool joined;
 
-    mutex_lock(&b->store->bodies.mutex);
-    if (b->bytes == NULL) {
-        b->bytes = *bytes;
-        *bytes = NULL;
+    mutex_lock(&all->mutex);
+    if (b->copy.bytes == NULL && copy->bytes != NULL) {
+        if (b->ref.size < SHARED_BODY_SENDFILE_MIN || all->open_files == OPEN_FILES_MAX) {
+            close(copy->fd);
+            copy->fd = -1;
+        }
+        all->open_files += copy->fd >= 0;
+        b->copy = *copy;
+        copy->bytes = NULL;
     }
-    joined = b->bytes != NULL;
+    joined = b->copy.bytes != NULL;
     b->readers += joined;
-    *ret = slice_of(b->bytes, b->ref.size);
-    mutex_unlock(&b->store->bodies.mutex);
+    *ret = slice_of(b->copy.bytes, b->ref.size);
+    mutex_unlock(&all->mutex);
     return joined;
+}
+
+/* Replaces the oldest of the recently loaded bodies with a loaded one, or with none. */
+static void replace_recent(struct shared_bodies *all, struct shared_body *b)
+{
+    struct shared_body *oldest;
+
+    mutex_lock(&all->mutex);
+    if (b != NULL) {
+        b->holds++;
+        b->readers++;
+    }
+    oldest = all->recent[all->recent_next];
+    all->recent[all->recent_next] = b;
+    all->recent_next = (all->recent_next + 1) % RECENT_BODIES;
+    mutex_unlock(&all->mutex);
+    if (oldest != NULL)
+        shared_body_unload(oldest);
+    shared_body_release(oldest);
+}
+
+void shared_bodies_unload_recent(struct log_store *s)
+{
+    for (unsigned i = 0; i < RECENT_BODIES; i++)
+        replace_recent(&s->bodies, NULL);
 }
 
 int shared_body_load(struct shared_body *b, bool may_wait, struct slice *ret)
 {
-    uint8_t *bytes = NULL;
+    struct body_copy copy = {.fd = -1};
     int err;
 
-    if (join_readers(b, &bytes, ret))
+    if (join_readers(b, &copy, ret))
         return 0;
-    err = read_whole(b, may_wait, &bytes);
+    err = read_whole(b, may_wait, &copy);
     if (err == 0)
-        CHECK(join_readers(b, &bytes, ret));
-    mem_free(bytes);
+        CHECK(join_readers(b, &copy, ret));
+    if (err == 0 && b->ref.size < WORKER_READ_MAX) /* the next queue's consumer needs it in a moment */
+        replace_recent(&b->store->bodies, b);
+    body_copy_fini(&copy);
     return err;
+}
+
+int shared_body_loaded_file(const struct shared_body *b)
+{
+    return b->copy.fd;
 }
 
 void shared_body_unload(struct shared_body *b)
 {
-    uint8_t *unused = NULL;
+    struct body_copy unused = {0};
 
     mutex_lock(&b->store->bodies.mutex);
     CHECK(b->readers > 0);
     if (--b->readers == 0) {
-        unused = b->bytes;
-        b->bytes = NULL;
+        unused = b->copy;
+        b->copy.bytes = NULL;
+        b->store->bodies.open_files -= unused.fd >= 0;
     }
     mutex_unlock(&b->store->bodies.mutex);
-    mem_free(unused);
+    body_copy_fini(&unused);
 }

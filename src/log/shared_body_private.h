@@ -18,20 +18,28 @@ enum body_state {
     BODY_READY,
 };
 
+enum { RECENT_BODIES = 8 };
+
+/* A verified body in memory. */
+struct body_copy {
+    uint8_t *bytes; /* owned; NULL: there is no copy */
+    int fd;         /* owned: the file that it was read from, or -1 */
+};
+
 /* Under the table's mutex, except for the first two members. */
 struct shared_body {
     struct log_store *store;
     struct body_ref ref;
     uint32_t holds, readers;
-    uint8_t state;       /* enum body_state; atomic */
-    bool is_inherited;   /* has a hold until the references have been counted */
-    bool is_unclaimed;   /* atomic; see shared_body_is_unclaimed */
-    bool is_logged;      /* a log on disk may refer to it */
-    bool is_sync_listed; /* a sync round covers its present file */
-    struct list unused;  /* in shared_bodies.unused while it has no holds */
-    uint64_t at_us;      /* without holds: when the last ended; else when a fetch last made progress */
-    uint64_t round;      /* without holds: covers the removal of its records */
-    uint8_t *bytes;      /* owned; while it has readers */
+    uint8_t state;         /* enum body_state; atomic */
+    bool is_inherited;     /* has a hold until the references have been counted */
+    bool is_unclaimed;     /* atomic; see shared_body_is_unclaimed */
+    bool is_logged;        /* a log on disk may refer to it */
+    bool is_sync_listed;   /* a sync round covers its present file */
+    struct list unused;    /* in shared_bodies.unused while it has no holds */
+    uint64_t at_us;        /* without holds: when the last ended; else when a fetch last made progress */
+    uint64_t round;        /* without holds: covers the removal of its records */
+    struct body_copy copy; /* while it has readers */
 };
 
 struct shared_bodies {
@@ -42,8 +50,12 @@ struct shared_bodies {
     struct list unused; /* the oldest first */
     uint64_t next_id;   /* starts at a random number */
     uint32_t freezes;
-    bool has_inherited; /* atomic */
-    bool has_lost;      /* atomic: a body became absent, and its logs are not suspect yet */
+    uint32_t open_files; /* of copies */
+    uint32_t recent_next;
+    struct shared_body
+        *recent[RECENT_BODIES]; /* held and loaded until the janitor's next tick; may be NULL */
+    bool has_inherited;         /* atomic */
+    bool has_lost;              /* atomic: a body became absent, and its logs are not suspect yet */
 };
 
 /* The bodies that a segment's records refer to, in the order of the log. */
@@ -65,6 +77,9 @@ struct shared_body *shared_body_new(struct log_store *s, uint32_t size, uint32_t
 void shared_body_set_state(struct shared_body *b, enum body_state state);
 void shared_body_note_progress(struct shared_body *b);
 void shared_body_note_logged(struct shared_body *b); /* before the record becomes visible to a sync round */
+
+/* shared_body_file.c */
+void shared_bodies_unload_recent(struct log_store *s);
 
 /* body_holds.c */
 /* Holds the bodies of batches that begin at `base`, or at their own offsets if that is negative. *ret stays
