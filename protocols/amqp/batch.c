@@ -15,7 +15,6 @@
 #include "metrics/metrics.h"
 
 #define BATCH_KEEP_PUBLISHES 1024 /* larger arrays are not kept for reuse */
-#define STRETCH_QUEUES 8          /* of a long batch, in one acquisition of their partition: the first message of a durable queue makes its files, a millisecond's work */
 #define GROUP_BITS 10
 #define FORWARD_AT_ONCE 64        /* queues that a message goes to; forwarding to more takes its turns, too */
 #define TURN_US 3000              /* then the worker's other connections are served */

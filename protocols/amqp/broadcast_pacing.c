@@ -3,11 +3,12 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "log/ref.h"
+#include "log/sync_backlog.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/remote_private.h"
 
 enum {
-    SLICE_STRETCHES = 8, /* about 64 queues */
+    SLICE_QUEUES_MAX = 64,
     POLL_MS = 1,
     PAUSE_US_MAX = 25000,
 };
@@ -98,7 +99,8 @@ bool amqp_pacing_pause(struct amqp_session *s)
 {
     struct amqp_pacing *p = s->batch->pacing;
 
-    if (++p->stretches < SLICE_STRETCHES)
+    if (++p->stretches * STRETCH_QUEUES <
+        MIN_OF(log_store_bulk_step(s->front->o.store), (unsigned)SLICE_QUEUES_MAX))
         return false;
     if (slice_is_done(p)) {
         begin_slice(p);

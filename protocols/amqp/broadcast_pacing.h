@@ -9,6 +9,7 @@
 
 #include "io/worker.h"
 
+#define STRETCH_QUEUES 8          /* of a long batch, in one acquisition of their partition */
 #define AMQP_BROADCAST_QUEUES 512 /* a message for more queues is paced */
 
 struct amqp_batch_part;

@@ -4,10 +4,11 @@
 #include "io/blocking.h"
 #include "log/creation.h"
 #include "log/private.h"
+#include "log/sync_backlog.h"
 
 enum {
-    BATCH_MIN = 8,
-    BATCH_MAX = 128,
+    BATCH_MIN = BULK_STEP_MIN,
+    BATCH_MAX = BULK_STEP_MAX,
     BATCH_US = 250000, /* a slower batch halves the next one */
     BURST_LOGS = 8,    /* more creations than this without a pause are a burst */
     BURST_PAUSE_US = 1000000,
@@ -22,9 +23,9 @@ struct creation_job {
 static void submit(struct log_store *s);
 
 /* Under the store's mutex. Every other log is the newest one, so a single log does not wait for a whole burst. */
-static size_t take_batch(struct creation_queue *q, struct log_creation **ret)
+static size_t take_batch(struct creation_queue *q, unsigned step, struct log_creation **ret)
 {
-    size_t count = 0, max = MAX_OF(BATCH_MAX >> q->halvings, BATCH_MIN);
+    size_t count = 0, max = MIN_OF(step, (unsigned)MAX_OF(BATCH_MAX >> q->halvings, BATCH_MIN));
 
     for (unsigned klass = 0; klass < LOG_CREATION_CLASSES; klass++) {
         struct list *waiting = &q->waiting[klass];
@@ -75,7 +76,7 @@ static void run(struct bg_job *bg)
 
     mem_free(job);
     mutex_lock(&s->mutex);
-    count = take_batch(q, batch);
+    count = take_batch(q, log_store_bulk_step(s), batch);
     mutex_unlock(&s->mutex);
     CHECK(count > 0);
     for (size_t i = 0; i < count; i++)

@@ -368,6 +368,7 @@ struct log_store {
     uint64_t disk_free; /* atomic */
     uint64_t disk_capacity; /* atomic */
     uint64_t sync_rounds, sync_last_us, sync_max_us, unprefaulted; /* atomics */
+    unsigned bulk_step; /* atomic: log_store_bulk_step; 0 before the first round */
     struct failpoint fp_append_kill, fp_mappend_kill, fp_sync_eio, fp_append_enospc, fp_write_slow;
     bool fp_any;
 };

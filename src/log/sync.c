@@ -140,6 +140,7 @@ static bool take_backlog(struct round *r, bool whole)
         r->backlog->commit_us = r->began_us;
     mutex_unlock(&s->mutex);
     share = whole ? SIZE_MAX : sync_backlog_share(r->backlog, r->began_us, ALOADX(&s->sync_last_us));
+    ASTOREX(&s->bulk_step, sync_backlog_step(r->backlog, r->began_us));
     for (struct log *l; (l = sync_backlog_pop(r->backlog, &share)) != NULL;) {
         has_topic |= l->kind != LOG_QUEUE;
         take_queue_or_defer(r, l);
@@ -485,7 +486,7 @@ static bool run_round(struct log_store *s, struct deferred_logs *deferred, struc
 
         r.records += records;
         if (records > 0)
-            sync_backlog_note_synced(it->log, r.began_us);
+            sync_backlog_note_synced(backlog, it->log, r.began_us);
         if (r.whole_files && !it->clean && !it->journaled)
             hot_note_syncfs(it->log, it->hot, records);
         ASTORE(&it->log->durable, it->end);

@@ -3,10 +3,12 @@
 #include "log/private.h"
 
 enum {
-    TICK_US = 20000,          /* 16 bits of them wrap after 22 minutes, which exempts a log at worst */
-    STEADY_TICKS = 5,         /* a log whose records were synced this recently is exempt */
-    COMMITS_US = 1000000,     /* without a request for so long, nobody waits and a round takes all */
-    ROUND_US_PER_LOG = 32,    /* several times the CPU time for one log: a slow disk gets larger rounds */
+    TICK_US = 20000,       /* 16 bits of them wrap after 22 minutes, which exempts a log at worst */
+    STEADY_TICKS = 5,      /* a log whose records were synced this recently is exempt */
+    COMMITS_US = 1000000,  /* without a request for so long, nobody waits and a round takes all */
+    ROUND_US_PER_LOG = 32, /* several times the CPU time for one log: a slow disk gets larger rounds */
+    OTHERS_US = 2000000,   /* covers writers that only periodic rounds see */
+    ROUND_US_PER_STEP_LOG = 125,
     BYTES_PER_LOG = 16 << 10, /* these cost as much as one more log */
     COST_MAX = 16,            /* more bytes are not journaled */
 };
@@ -16,8 +18,25 @@ void log_set_bulk(struct log *l, bool bulk)
     ASTOREX(&l->bulk, bulk);
 }
 
-void sync_backlog_note_synced(struct log *l, uint64_t now_us)
+unsigned log_store_bulk_step(const struct log_store *s)
 {
+    unsigned step = ALOADX(&s->bulk_step);
+
+    return step == 0 ? BULK_STEP_MAX : step;
+}
+
+unsigned sync_backlog_step(const struct sync_backlog *b, uint64_t now_us)
+{
+    if (b->others_us == 0 || now_us - b->others_us > OTHERS_US)
+        return BULK_STEP_MAX;
+    return (unsigned)MIN_OF(MAX_OF(b->round_us / ROUND_US_PER_STEP_LOG, (uint64_t)BULK_STEP_MIN),
+                            (uint64_t)BULK_STEP_MAX);
+}
+
+void sync_backlog_note_synced(struct sync_backlog *b, struct log *l, uint64_t now_us)
+{
+    if (l->kind != LOG_QUEUE && !ALOADX(&l->bulk))
+        b->others_us = now_us;
     l->synced_tick = (uint16_t)(now_us / TICK_US);
 }
 

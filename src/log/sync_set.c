@@ -14,7 +14,7 @@
 #include "base/fileio.h"
 
 enum { PATH_BYTES = 512, MEMINFO_BYTES_MAX = 65536 };
-enum { BATCH_FSYNCS_MAX = 64 };
+enum { BATCH_FSYNCS_MAX = 8 };
 enum { KIB_PER_FSYNC = 64 }; /* a disk writes about this much in the time of one fsync */
 
 struct entry {

@@ -243,3 +243,17 @@ Test(many_logs, a_commit_outlasts_the_backlog_when_its_log_loses_its_replicas)
             usleep(100);
     close_all(MANY);
 }
+
+Test(many_logs, a_broadcast_takes_small_steps_beside_other_writers_on_a_fast_disk)
+{
+    struct sync_backlog backlog = {.round_us = 500};
+    struct log queue = {.kind = LOG_QUEUE}, keys = {.kind = LOG_MAIN};
+
+    sync_backlog_note_synced(&backlog, &queue, 1);
+    cr_assert_eq(sync_backlog_step(&backlog, 2), BULK_STEP_MAX);
+    sync_backlog_note_synced(&backlog, &keys, 2);
+    cr_assert_eq(sync_backlog_step(&backlog, 3), BULK_STEP_MIN);
+    cr_assert_eq(sync_backlog_step(&backlog, 60000000), BULK_STEP_MAX);
+    backlog.round_us = 8000;
+    cr_assert_eq(sync_backlog_step(&backlog, 3), 64);
+}
