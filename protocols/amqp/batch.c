@@ -849,7 +849,7 @@ int amqp_batch_flush(struct amqp_session *s)
             part_failed(b, part, err);
     next:
         if (GM_UNLIKELY(b->forwards))
-            amqp_remote_take_part(s, b, part);
+            amqp_forward_stretch(s, b, part);
         yields = next_stretch(b, &began_us);
         if (GM_UNLIKELY(b->pacing != NULL) && b->done_parts < b->part_count && amqp_pacing_pause(s)) {
             batch_own(b);

@@ -199,6 +199,9 @@ bool amqp_offload_end(struct amqp_batch *b);
 /* Waits for the partition's lock, but not for a handover. `upkeep`: as partition_enter_upkeep. */
 int amqp_enter_in_background(struct partition *p, bool upkeep, struct partition_guard *g);
 
+/* Forwards each AMQP_OP_FORWARD of the part's current stretch (forward_stretch.c). */
+void amqp_forward_stretch(struct amqp_session *s, struct amqp_batch *b, const struct amqp_batch_part *part);
+
 /* Shared bodies (shared_bodies.c). */
 /* Whether copies for all targets take so much memory that they must be made a few at a time. */
 bool amqp_is_large_fanout(const struct amqp_publish *p, uint32_t targets);

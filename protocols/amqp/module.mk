@@ -31,4 +31,4 @@ libamqp_a_SOURCES += %D%/session_principal.h
 libamqp_a_SOURCES += %D%/client/link.c %D%/client/link.h
 libamqp_a_SOURCES += %D%/queue_delete.c %D%/deleted_target.c %D%/deleted_target.h
 libamqp_a_SOURCES += %D%/inbound_backlog.c %D%/inbound_backlog.h
-libamqp_a_SOURCES += %D%/receive_deliveries.c %D%/serve_bodies.c %D%/shared_bodies.c
+libamqp_a_SOURCES += %D%/forward_stretch.c %D%/receive_deliveries.c %D%/remote_delivery.c %D%/serve_bodies.c %D%/shared_bodies.c

@@ -33,8 +33,6 @@ static inline bool amqp_is_role_error(const struct amqp_worker *aw, int err)
 
 /* Copies one publish into the queue's batch of this turn. `round` (may be NULL) waits for its answer. */
 void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, const struct amqp_target *t, struct amqp_round *round);
-/* The same for each AMQP_OP_FORWARD of the part's stretch in hand. */
-void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const struct amqp_batch_part *part);
 /* Settles a delivery of a source that is attached. */
 void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_settle how, const struct queue_handle *h);
 /* The source's queue is led elsewhere from now on. */

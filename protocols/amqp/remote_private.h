@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "cluster/bus/shards.h"
+#include "cluster/rpc/body_fetch.h"
 #include "protocols/amqp/forward.h"
 #include "protocols/amqp/remote.h"
 
@@ -101,6 +102,18 @@ struct remote_delivery {
     uint64_t left;
     struct delivery_bodies *bodies; /* owned; NULL: it has no references */
     uint8_t payload[];
+};
+
+/* The shared bodies that a remote_delivery refers to. */
+struct delivery_bodies {
+    struct body_wait wait; /* has the body of each reference, in order */
+    struct bg_job job;
+    struct remote_delivery *delivery; /* borrowed; owns this */
+    uint32_t count, loaded, delivered;
+    struct {
+        struct queue_copy *copy; /* counted */
+        struct slice bytes;
+    } all[];
 };
 
 struct amqp_attachment {

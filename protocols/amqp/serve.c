@@ -46,7 +46,7 @@ struct ask {
 
 static void run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, uint64_t node_epoch, enum bus_type type, struct slice payload);
 
-void serve_run_job(struct amqp_serve *v, const struct job *j)
+static void serve_run_job(struct amqp_serve *v, const struct job *j)
 {
     run(v, j->request, j->node_id, j->node_epoch, j->type, slice_of(j->payload, j->len));
 }
@@ -793,7 +793,7 @@ static void respond(struct ask *a, int err, struct slice payload)
         if (log_commit_arm(&w->commit))
             w->commit.done(&w->commit, 0);
     } else if (err == ERR_NO_BODY && !v->stopped) {
-        serve_bodies_await(v, job_new(a, payload), &a->head, &a->bodies);
+        serve_bodies_await(v, job_new(a, payload), &a->head, &a->bodies, serve_run_job);
     } else {
         if (w != NULL)
             log_commit_cancel(&w->commit);

@@ -8,6 +8,7 @@ struct publish_wait {
     struct list node; /* in serve->body_waits */
     struct amqp_serve *serve;
     struct job *job; /* owned */
+    void (*run)(struct amqp_serve *v, const struct job *job);
 };
 
 static void call_gateway(void *serve, const struct body_source *source, struct slice request, size_t len,
@@ -44,7 +45,7 @@ static void on_fetched(struct body_wait *wait, int err)
     struct amqp_serve *v = w->serve;
 
     if (err == 0) {
-        serve_run_job(v, w->job);
+        w->run(v, w->job);
     } else if (err == ERR_NOSPACE || err == ERR_CORRUPT || err == ERR_NO_BODY || err == ERR_IO) {
         buf_clear(&v->answer);
         forward_put_refused(&v->answer, err);
@@ -56,7 +57,7 @@ static void on_fetched(struct body_wait *wait, int err)
 }
 
 void serve_bodies_await(struct amqp_serve *v, struct job *job, const struct forward_head *head,
-                        struct body_set *bodies)
+                        struct body_set *bodies, void (*run)(struct amqp_serve *v, const struct job *job))
 {
     struct publish_wait *w = mem_alloc(sizeof(*w));
 
@@ -64,7 +65,8 @@ void serve_bodies_await(struct amqp_serve *v, struct job *job, const struct forw
                                         .source = {job->node_id, head->partition, head->queue_id},
                                         .done = on_fetched},
                                .serve = v,
-                               .job = job};
+                               .job = job,
+                               .run = run};
     *bodies = (struct body_set){0};
     list_push_back(&v->body_waits, &w->node);
     if (!body_wait_start(v->body_fetcher, &w->wait))

@@ -104,13 +104,11 @@ struct amqp_serve {
     struct buf answer, out;
 };
 
-/* serve.c */
-void serve_run_job(struct amqp_serve *v, const struct job *job);
-
 /* serve_bodies.c */
 void serve_bodies_init(struct amqp_serve *v);
 /* Runs a publish again once its bodies are ready. Takes `job` and `bodies`. */
-void serve_bodies_await(struct amqp_serve *v, struct job *job, const struct forward_head *head, struct body_set *bodies);
+void serve_bodies_await(struct amqp_serve *v, struct job *job, const struct forward_head *head, struct body_set *bodies,
+                        void (*run)(struct amqp_serve *v, const struct job *job));
 void serve_bodies_fini(struct amqp_serve *v);
 
 /* receive_deliveries.c */

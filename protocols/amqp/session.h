@@ -18,12 +18,12 @@
  *
  *     bytes      table policy no_effect codec link header_trim rates sample_history death_headers jms_selector plugins queue_arguments publish_counters stats forward ids hash_random route unacked
  *     session    alarm exchange_counters inbound_backlog session_suspend resource_names exceptions block_publisher access connection_limits consumer_timeout queue_type queue_locator channel_table exclusive_queues publish_buffer tx hint trace
- *     delivery   deleted_target publish_backpressure reply publish_burst_detect publisher_confirms consumer delivery_source remote_queue unreachable_leader attach remote auto_delete_handoff keep_unacked_on_failover large_message_append
+ *     delivery   deleted_target publish_backpressure reply publish_burst_detect publisher_confirms consumer delivery_source remote_queue remote_delivery unreachable_leader attach receive_deliveries remote auto_delete_handoff keep_unacked_on_failover large_message_append
  *     streams    stream_message_convert stream_seek_and_filter stream_leader stream_leader_call stream_write stream_consumer stream_retention
- *     batches    body_memory batch deliver revoked_consumers firehose_publish recent_history event_exchange
+ *     batches    body_memory shared_bodies broadcast_pacing forward_stretch batch deliver revoked_consumers firehose_publish recent_history event_exchange
  *     methods    channel_close bind_and_lookup queue_args stream_declare_consume publish ack queue queue_delete exchange consume get tx_commit channel connection
  *     letters    letter_route append_to_target
- *     node       session event_loop_flush served serve front internal_session client_list */
+ *     node       session event_loop_flush served serve_bodies serve front internal_session client_list */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H
 

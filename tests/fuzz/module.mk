@@ -227,7 +227,7 @@ endif
 fuzz_amqp_forward_SOURCES = %D%/fuzz_amqp_forward.c $(FUZZ_MAIN)
 fuzz_amqp_forward_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"amqp_forward\"
 fuzz_amqp_forward_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
-fuzz_amqp_forward_LDADD = libamqp.a libbase.a $(JEMALLOC_LIBS)
+fuzz_amqp_forward_LDADD = libamqp.a liblog.a libbase.a $(LOG_LIBS) $(JEMALLOC_LIBS)
 EXTRA_DIST += \
 	%D%/corpus/amqp_forward/deliveries %D%/corpus/amqp_forward/delivery-hole %D%/corpus/amqp_forward/head %D%/corpus/amqp_forward/head-count \
 	%D%/corpus/amqp_forward/head-flags %D%/corpus/amqp_forward/message-cut %D%/corpus/amqp_forward/message-flags %D%/corpus/amqp_forward/messages
