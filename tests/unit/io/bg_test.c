@@ -6,7 +6,7 @@
 #include "harness.h"
 #include "io/blocking.h"
 
-enum { PER_CLASS = 2, BURST = 8 };
+enum { PER_CLASS = 2, BURST = 4 * PER_CLASS + 1 };
 
 struct job {
     struct bg_job bg;
@@ -73,7 +73,7 @@ Test(bg, every_class_starts_while_all_earlier_ones_have_a_backlog)
 
 Test(bg, a_free_shared_slot_goes_to_the_class_that_has_waited_longest)
 {
-    static const enum bg_class busy[] = {BG_FREE, BG_LOGIN, BG_PRODUCE, BG_COMMAND};
+    static const enum bg_class busy[] = {BG_FREE, BG_LOGIN, BG_PRODUCE, BG_MESSAGE};
     static struct job jobs[ARRAY_LEN(busy)][BURST], late[2];
 
     for (unsigned i = 0; i < ARRAY_LEN(busy); i++)

@@ -10,7 +10,7 @@
 #include "protocols/resp/admin/pause.h"
 #include "rig.h"
 
-enum { THREADS = 2, PATIENCE_US = 10000000 };
+enum { THREADS = 8, PATIENCE_US = 10000000 }; /* the threads of BG_COMMAND */
 
 /* Jobs that end when all of them run at the same time: each has a thread. */
 static _Atomic int running;
