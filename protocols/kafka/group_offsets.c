@@ -12,6 +12,7 @@
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
 
+#define FETCHED_GROUPS_MAX 100000 /* of one OffsetFetch, which does not yield */
 #define METADATA_SHORT 256 /* takes the place of any other, however short memory is */
 
 /* ---- OffsetCommit ------------------------------------------------------------------------------------- */
@@ -353,7 +354,8 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
     if (err == KAFKA_RETRY || kafka_reply_is_too_long(&r))
         return drop_fetched(&x, &r, err);
     kout_i16(x.o, "ErrorCode", kafka_coordinator_code(err));
-    (void)kin_array(&in, "Groups");
+    if (kin_array(&in, "Groups") > FETCHED_GROUPS_MAX)
+        return drop_fetched(&x, &r, ERR_TOO_LARGE);
     kout_array(x.o, "Groups");
     while (kin_item(&in)) {
         kout_item(x.o);
