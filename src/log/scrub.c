@@ -300,7 +300,7 @@ static int scrub_bodies(struct scrub *c)
         struct shared_body *b = shared_body_get(c->s, refs[i]);
         bool exists = b != NULL && shared_body_has_file(b);
 
-        c->bad += exists && shared_body_verify(b) == ERR_CORRUPT;
+        c->bad += exists && shared_body_verify(b) == ERR_CORRUPT && !shared_body_is_unclaimed(b);
         shared_body_release(b);
         if (exists && !pace(c, refs[i].size))
             err = ERR_CANCELLED;

@@ -76,7 +76,7 @@ void body_writer_fini(struct body_writer *w);
 /* Loads and verifies a held body; all readers share one copy in memory. Without `may_wait`, ERR_AGAIN means
  * that it is not in the page cache or too large to read on a worker. ERR_CORRUPT: it is missing or corrupt. */
 int shared_body_load(struct shared_body *b, bool may_wait, struct slice *ret);
-/* For a reader: a descriptor of the file that it may send instead of the copy, or -1. */
+/* For a reader: a descriptor of a file with the same verified bytes, for sendfile; or -1. */
 int shared_body_loaded_file(const struct shared_body *b);
 void shared_body_unload(struct shared_body *b);
 /* Appends a range to `out`. A range at position 0 verifies the whole file. Errors as above. */

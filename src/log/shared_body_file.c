@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -16,7 +17,7 @@
 #include "base/rand.h"
 #include "log/private.h"
 
-enum { VERIFY_BLOCK = 256 << 10, WORKER_READ_MAX = 1 << 20, OPEN_FILES_MAX = 64 };
+enum { VERIFY_BLOCK = 256 << 10, WORKER_READ_MAX = 1 << 20, OPEN_FILES_MAX = 16 };
 
 /* ---- writing ---- */
 
@@ -249,10 +250,20 @@ static int read_whole(struct shared_body *b, bool may_wait, struct body_copy *re
         return end_read(b, fd, fd);
     ret->bytes = mem_alloc(ref.size);
     err = may_wait ? file_pread_all(fd, ret->bytes, ref.size, 0) : read_cached(fd, ret->bytes, ref.size);
-    if (err != 0 || crc32c(0, ret->bytes, ref.size) != ref.crc)
-        return end_read(b, fd, err != 0 ? err : ERR_CORRUPT);
-    ret->fd = fd;
-    return 0;
+    return end_read(b, fd, err == 0 && crc32c(0, ret->bytes, ref.size) != ref.crc ? ERR_CORRUPT : err);
+}
+
+/* Returns a memory file with the verified bytes, or -1. The body's own file could change before it is sent. */
+static int file_for_sending(struct slice bytes)
+{
+    int fd = -1;
+
+    if (bytes.len >= SHARED_BODY_SENDFILE_MIN && bytes.len < WORKER_READ_MAX)
+        fd = memfd_create("body", MFD_CLOEXEC);
+    if (fd < 0 || file_pwrite_all(fd, bytes.data, bytes.len, 0) == 0)
+        return fd;
+    close(fd);
+    return -1;
 }
 
 static void body_copy_fini(struct body_copy *copy)
@@ -270,7 +281,7 @@ static bool join_readers(struct shared_body *b, struct body_copy *copy, struct s
 
     mutex_lock(&all->mutex);
     if (b->copy.bytes == NULL && copy->bytes != NULL) {
-        if (b->ref.size < SHARED_BODY_SENDFILE_MIN || all->open_files == OPEN_FILES_MAX) {
+        if (copy->fd >= 0 && all->open_files == OPEN_FILES_MAX) {
             close(copy->fd);
             copy->fd = -1;
         }
@@ -318,8 +329,10 @@ int shared_body_load(struct shared_body *b, bool may_wait, struct slice *ret)
     if (join_readers(b, &copy, ret))
         return 0;
     err = read_whole(b, may_wait, &copy);
-    if (err == 0)
+    if (err == 0) {
+        copy.fd = file_for_sending(slice_of(copy.bytes, b->ref.size));
         CHECK(join_readers(b, &copy, ret));
+    }
     if (err == 0 && b->ref.size < WORKER_READ_MAX) /* the next queue's consumer needs it in a moment */
         replace_recent(&b->store->bodies, b);
     body_copy_fini(&copy);

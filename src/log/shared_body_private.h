@@ -23,7 +23,7 @@ enum { RECENT_BODIES = 8 };
 /* A verified body in memory. */
 struct body_copy {
     uint8_t *bytes; /* owned; NULL: there is no copy */
-    int fd;         /* owned: the file that it was read from, or -1 */
+    int fd;         /* owned: a memory file with the same bytes, or -1 */
 };
 
 /* Under the table's mutex, except for the first two members. */

@@ -223,6 +223,19 @@ def a_corrupt_batch_header_does_not_make_its_body_unused():
         assert len(body_files(node)) == 2
 
 
+@test
+def a_body_that_is_corrupted_after_its_verification_is_not_delivered():
+    with standalone() as node:
+        c = subscribe(amqp(node))
+        bodies = broadcast(c, SIZE)
+        assert [c.get("q0")[3]] == bodies
+        flip_bit(body_files(node)[0])
+        try:
+            assert [c.get("q1")[3]] == bodies
+        except AmqpClosed as error:  # the copy in memory has expired
+            assert "corrupt" in error.text, error
+
+
 @test("faults", "default-acks")
 def a_body_reaches_each_node_once_and_survives_its_gateway():
     with formed() as cluster:
