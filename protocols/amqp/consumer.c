@@ -5,7 +5,6 @@
  * refers to it completes. */
 #include "base/mem.h"
 #include "io/inline_mail.h"
-#include "log/shared_body.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/exchanges/trace.h"
 
@@ -184,17 +183,11 @@ void amqp_write_long_body(struct amqp_session *s, uint16_t channel, struct slice
                           struct queue_copy *copy)
 {
     size_t room = s->frame_max == 0 ? SIZE_MAX : s->frame_max - AMQP_FRAME_OVERHEAD;
-    int fd = conn_is_tls(s->conn) ? -1 : queue_copy_file(copy);
 
     for (size_t at = 0, n; at < body.len; at += n) {
-        void (*release)(void *) = body.len - at <= room ? unref_copy : NULL;
-
         n = MIN_OF(body.len - at, room);
         amqp_put_frame_header(conn_out(s->conn), AMQP_FRAME_BODY, channel, (uint32_t)n);
-        if (fd >= 0 && n >= SHARED_BODY_SENDFILE_MIN)
-            conn_write_file(s->conn, fd, at, n, release, copy);
-        else
-            conn_write_ref(s->conn, body.data + at, n, release, copy);
+        conn_write_ref(s->conn, body.data + at, n, at + n == body.len ? unref_copy : NULL, copy);
         buf_put_u8(conn_out(s->conn), AMQP_FRAME_END);
     }
 }

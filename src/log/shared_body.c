@@ -415,7 +415,7 @@ void shared_bodies_fini(struct log_store *s)
 {
     shared_bodies_unload_recent(s);
     for (struct body_slot *slot = NULL; (slot = next_body(s, slot)) != NULL;) {
-        mem_free(slot->body->copy.bytes);
+        mem_free(slot->body->bytes);
         body_free(slot->body);
     }
     map_fini(&s->bodies.table);

@@ -20,7 +20,6 @@
 #include "log/log.h"
 
 #define SHARED_BODY_PATH_SIZE 64
-#define SHARED_BODY_SENDFILE_MIN (64u << 10) /* fewer bytes are cheaper to copy */
 
 struct shared_body;
 
@@ -76,8 +75,6 @@ void body_writer_fini(struct body_writer *w);
 /* Loads and verifies a held body; all readers share one copy in memory. Without `may_wait`, ERR_AGAIN means
  * that it is not in the page cache or too large to read on a worker. ERR_CORRUPT: it is missing or corrupt. */
 int shared_body_load(struct shared_body *b, bool may_wait, struct slice *ret);
-/* For a reader: a descriptor of a file with the same verified bytes, for sendfile; or -1. */
-int shared_body_loaded_file(const struct shared_body *b);
 void shared_body_unload(struct shared_body *b);
 /* Appends a range to `out`. A range at position 0 verifies the whole file. Errors as above. */
 int shared_body_read(struct shared_body *b, uint32_t pos, uint32_t len, struct buf *out);

@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -17,7 +16,7 @@
 #include "base/rand.h"
 #include "log/private.h"
 
-enum { VERIFY_BLOCK = 256 << 10, WORKER_READ_MAX = 1 << 20, OPEN_FILES_MAX = 16 };
+enum { VERIFY_BLOCK = 256 << 10, WORKER_READ_MAX = 1 << 20 };
 
 /* ---- writing ---- */
 
@@ -238,7 +237,7 @@ static int read_cached(int fd, uint8_t *to, size_t len)
     return got == (ssize_t)len ? 0 : ERR_AGAIN;
 }
 
-static int read_whole(struct shared_body *b, bool may_wait, struct body_copy *ret)
+static int read_whole(struct shared_body *b, bool may_wait, uint8_t **ret)
 {
     const struct body_ref ref = b->ref;
     int fd, err;
@@ -248,51 +247,25 @@ static int read_whole(struct shared_body *b, bool may_wait, struct body_copy *re
     fd = open_file(b, O_RDONLY);
     if (fd < 0)
         return end_read(b, fd, fd);
-    ret->bytes = mem_alloc(ref.size);
-    err = may_wait ? file_pread_all(fd, ret->bytes, ref.size, 0) : read_cached(fd, ret->bytes, ref.size);
-    return end_read(b, fd, err == 0 && crc32c(0, ret->bytes, ref.size) != ref.crc ? ERR_CORRUPT : err);
+    *ret = mem_alloc(ref.size);
+    err = may_wait ? file_pread_all(fd, *ret, ref.size, 0) : read_cached(fd, *ret, ref.size);
+    return end_read(b, fd, err == 0 && crc32c(0, *ret, ref.size) != ref.crc ? ERR_CORRUPT : err);
 }
 
-/* Returns a memory file with the verified bytes, or -1. The body's own file could change before it is sent. */
-static int file_for_sending(struct slice bytes)
+/* Becomes a reader of the copy in memory, which is *bytes if there is none yet. False: neither exists. */
+static bool join_readers(struct shared_body *b, uint8_t **bytes, struct slice *ret)
 {
-    int fd = -1;
-
-    if (bytes.len >= SHARED_BODY_SENDFILE_MIN && bytes.len < WORKER_READ_MAX)
-        fd = memfd_create("body", MFD_CLOEXEC);
-    if (fd < 0 || file_pwrite_all(fd, bytes.data, bytes.len, 0) == 0)
-        return fd;
-    close(fd);
-    return -1;
-}
-
-static void body_copy_fini(struct body_copy *copy)
-{
-    if (copy->bytes != NULL && copy->fd >= 0)
-        close(copy->fd);
-    mem_free(copy->bytes);
-}
-
-/* Becomes a reader of the copy in memory, and takes *copy if there is none yet. False: neither exists. */
-static bool join_readers(struct shared_body *b, struct body_copy *copy, struct slice *ret)
-{
-    struct shared_bodies *all = &b->store->bodies;
     bool joined;
 
-    mutex_lock(&all->mutex);
-    if (b->copy.bytes == NULL && copy->bytes != NULL) {
-        if (copy->fd >= 0 && all->open_files == OPEN_FILES_MAX) {
-            close(copy->fd);
-            copy->fd = -1;
-        }
-        all->open_files += copy->fd >= 0;
-        b->copy = *copy;
-        copy->bytes = NULL;
+    mutex_lock(&b->store->bodies.mutex);
+    if (b->bytes == NULL) {
+        b->bytes = *bytes;
+        *bytes = NULL;
     }
-    joined = b->copy.bytes != NULL;
+    joined = b->bytes != NULL;
     b->readers += joined;
-    *ret = slice_of(b->copy.bytes, b->ref.size);
-    mutex_unlock(&all->mutex);
+    *ret = slice_of(b->bytes, b->ref.size);
+    mutex_unlock(&b->store->bodies.mutex);
     return joined;
 }
 
@@ -323,38 +296,30 @@ void shared_bodies_unload_recent(struct log_store *s)
 
 int shared_body_load(struct shared_body *b, bool may_wait, struct slice *ret)
 {
-    struct body_copy copy = {.fd = -1};
+    uint8_t *bytes = NULL;
     int err;
 
-    if (join_readers(b, &copy, ret))
+    if (join_readers(b, &bytes, ret))
         return 0;
-    err = read_whole(b, may_wait, &copy);
-    if (err == 0) {
-        copy.fd = file_for_sending(slice_of(copy.bytes, b->ref.size));
-        CHECK(join_readers(b, &copy, ret));
-    }
+    err = read_whole(b, may_wait, &bytes);
+    if (err == 0)
+        CHECK(join_readers(b, &bytes, ret));
     if (err == 0 && b->ref.size < WORKER_READ_MAX) /* the next queue's consumer needs it in a moment */
         replace_recent(&b->store->bodies, b);
-    body_copy_fini(&copy);
+    mem_free(bytes);
     return err;
-}
-
-int shared_body_loaded_file(const struct shared_body *b)
-{
-    return b->copy.fd;
 }
 
 void shared_body_unload(struct shared_body *b)
 {
-    struct body_copy unused = {0};
+    uint8_t *unused = NULL;
 
     mutex_lock(&b->store->bodies.mutex);
     CHECK(b->readers > 0);
     if (--b->readers == 0) {
-        unused = b->copy;
-        b->copy.bytes = NULL;
-        b->store->bodies.open_files -= unused.fd >= 0;
+        unused = b->bytes;
+        b->bytes = NULL;
     }
     mutex_unlock(&b->store->bodies.mutex);
-    body_copy_fini(&unused);
+    mem_free(unused);
 }

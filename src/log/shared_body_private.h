@@ -20,26 +20,20 @@ enum body_state {
 
 enum { RECENT_BODIES = 8 };
 
-/* A verified body in memory. */
-struct body_copy {
-    uint8_t *bytes; /* owned; NULL: there is no copy */
-    int fd;         /* owned: a memory file with the same bytes, or -1 */
-};
-
 /* Under the table's mutex, except for the first two members. */
 struct shared_body {
     struct log_store *store;
     struct body_ref ref;
     uint32_t holds, readers;
-    uint8_t state;         /* enum body_state; atomic */
-    bool is_inherited;     /* has a hold until the references have been counted */
-    bool is_unclaimed;     /* atomic; see shared_body_is_unclaimed */
-    bool is_logged;        /* a log on disk may refer to it */
-    bool is_sync_listed;   /* a sync round covers its present file */
-    struct list unused;    /* in shared_bodies.unused while it has no holds */
-    uint64_t at_us;        /* without holds: when the last ended; else when a fetch last made progress */
-    uint64_t round;        /* without holds: covers the removal of its records */
-    struct body_copy copy; /* while it has readers */
+    uint8_t state;       /* enum body_state; atomic */
+    bool is_inherited;   /* has a hold until the references have been counted */
+    bool is_unclaimed;   /* atomic; see shared_body_is_unclaimed */
+    bool is_logged;      /* a log on disk may refer to it */
+    bool is_sync_listed; /* a sync round covers its present file */
+    struct list unused;  /* in shared_bodies.unused while it has no holds */
+    uint64_t at_us;      /* without holds: when the last ended; else when a fetch last made progress */
+    uint64_t round;      /* without holds: covers the removal of its records */
+    uint8_t *bytes;      /* owned; while it has readers */
 };
 
 struct shared_bodies {
@@ -50,12 +44,10 @@ struct shared_bodies {
     struct list unused; /* the oldest first */
     uint64_t next_id;   /* starts at a random number */
     uint32_t freezes;
-    uint32_t open_files; /* of copies */
     uint32_t recent_next;
-    struct shared_body
-        *recent[RECENT_BODIES]; /* held and loaded until the janitor's next tick; may be NULL */
-    bool has_inherited;         /* atomic */
-    bool has_lost;              /* atomic: a body became absent, and its logs are not suspect yet */
+    struct shared_body *recent[RECENT_BODIES]; /* held and loaded until the janitor's next tick, or NULL */
+    bool has_inherited;                        /* atomic */
+    bool has_lost; /* atomic: a body became absent, and its logs are not suspect yet */
 };
 
 /* The bodies that a segment's records refer to, in the order of the log. */

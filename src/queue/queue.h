@@ -383,7 +383,6 @@ struct queue_copy;
 struct queue_copy *queue_copy_new(const struct log_span *span); /* any thread; NULL: it is not long, or cannot be read */
 /* Loads a shared body, with the errors of shared_body_load. The copy holds it. Any thread. */
 int queue_copy_load(struct shared_body *body, bool may_wait, struct queue_copy **ret, struct slice *ret_bytes);
-int queue_copy_file(const struct queue_copy *c); /* has exactly the message's body, as long as `c` is counted; or -1 */
 void queue_copy_ref(struct queue_copy *c);
 void queue_copy_unref(struct queue_copy *c); /* NULL is fine */
 

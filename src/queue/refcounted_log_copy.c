@@ -55,11 +55,6 @@ struct queue_copy *queue_copy_new(const struct log_span *span)
     return c;
 }
 
-int queue_copy_file(const struct queue_copy *c)
-{
-    return c->is_loaded ? shared_body_loaded_file(c->body) : -1;
-}
-
 void queue_copy_ref(struct queue_copy *c)
 {
     c->refs++;
